@@ -320,11 +320,11 @@ impl BackupDir {
     /// backup's copy. The copy is about to be removed.
     fn attribute_to_store(&self, error: Error) -> Error {
         match error {
-            Error::Corruption(damage) => {
-                let own = self.store.join(damage.path.file_name().unwrap_or_default());
-                let path = if own.exists() { own } else { damage.path };
-                let detail = format!("{}; no backup was made", damage.detail);
-                Error::Corruption(Corruption { path, detail, ..damage })
+            Error::Corruption(corruption) => {
+                let own = self.store.join(corruption.path.file_name().unwrap_or_default());
+                let path = if own.exists() { own } else { corruption.path };
+                let detail = format!("{}; no backup was made", corruption.detail);
+                Error::Corruption(Corruption { path, detail, ..corruption })
             }
             other => other,
         }
@@ -361,7 +361,7 @@ fn errors_by_file(dir: &Path, options: &CheckOptions<'_>) -> Result<Vec<Error>> 
     let mut errors = Vec::new();
     let mut corrupt_files = BTreeSet::new();
     let report = check::<Error>(&OsVfs, dir, options, &mut |found| {
-        if found.is_damage() && corrupt_files.insert(found.path.clone()) {
+        if found.is_corruption() && corrupt_files.insert(found.path.clone()) {
             errors.push(Error::corruption(&found.path, found.offset, found.detail()));
         }
         Ok(())
@@ -461,13 +461,13 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
 /// Returns the newest backup that is older than `backup` and has no hard link to the corrupt file
 /// `damaged`.
 #[must_use]
-pub fn older(backup: &Path, damaged: &Path) -> Option<PathBuf> {
+pub fn older(backup: &Path, corrupt: &Path) -> Option<PathBuf> {
     let name = backup.file_name()?;
-    let file = damaged.file_name()?;
+    let file = corrupt.file_name()?;
     let backups = complete_backups(backup.parent()?).ok()?;
     let at = backups.iter().position(|other| other.file_name() == Some(name))?;
     let is_apart =
-        |other: &&PathBuf| OsVfs::identity_of(&other.join(file)) != OsVfs::identity_of(damaged);
+        |other: &&PathBuf| OsVfs::identity_of(&other.join(file)) != OsVfs::identity_of(corrupt);
     backups[..at].iter().rfind(is_apart).cloned()
 }
 
@@ -494,7 +494,7 @@ pub fn restore(backup: &Path, target: &Path, verify_by: &CheckOptions<'_>) -> Re
 /// Verifies a store, skipping the SSTables in `options.known`.
 pub(crate) fn verify(dir: &Path, options: &CheckOptions<'_>) -> Result<()> {
     let report = check(&OsVfs, dir, options, &mut |found| {
-        if found.is_damage() {
+        if found.is_corruption() {
             return Err(Error::corruption(&found.path, found.offset, found.detail()));
         }
         Ok(())

@@ -146,7 +146,7 @@ pub(crate) enum InputError {
     },
     /// The input is truncated or incomplete, or its records do not match its end line.
     #[error("{0}")]
-    Damaged(String),
+    Corrupt(String),
     /// The input is an entirely different kind of file.
     #[error("not a {expected}: {detail}")]
     WrongFileType {
@@ -357,13 +357,13 @@ impl DumpReader {
                 if self.skipped == 0 && found != records {
                     let records = plural(records, "record");
                     let text = format!("the summary counts {records}, but the input has {found}");
-                    return Err(InputError::Damaged(text));
+                    return Err(InputError::Corrupt(text));
                 }
                 Ok(None)
             }
             DumpItem::Incomplete => {
                 let text = "the dump is incomplete, because `dump` met corruption or left data out; --lenient accepts that";
-                Err(InputError::Damaged(text.to_owned()))
+                Err(InputError::Corrupt(text.to_owned()))
             }
         }
     }
@@ -396,7 +396,7 @@ impl DumpReader {
         let found = self.checksum.total();
         if self.skipped == 0 && found != expected {
             let text = format!("the dump should have {expected}, but has {found}");
-            return Err(InputError::Damaged(text));
+            return Err(InputError::Corrupt(text));
         }
         Ok(())
     }
@@ -406,7 +406,7 @@ impl DumpReader {
             self.ended = true;
             let text =
                 format!("the dump is truncated: no end line after {}", self.checksum.total());
-            return Some(Err(InputError::Damaged(text)));
+            return Some(Err(InputError::Corrupt(text)));
         }
         None
     }

@@ -137,11 +137,11 @@ mod tests {
     /// takes precedence over success.
     #[test]
     fn a_command_error_outranks_a_flush_error_which_outranks_success() {
-        let damage = || Err(CommandError::Damaged("the dump is cut".to_owned()));
+        let corruption = || Err(CommandError::Corrupt("the dump is cut".to_owned()));
         assert_eq!(exit_code(Ok(Status::Done), io::ErrorKind::BrokenPipe), 141);
         assert_eq!(exit_code(Ok(Status::Done), io::ErrorKind::StorageFull), 5);
-        assert_eq!(exit_code(damage(), io::ErrorKind::BrokenPipe), 3);
-        assert_eq!(exit_code(damage(), io::ErrorKind::StorageFull), 3);
+        assert_eq!(exit_code(corruption(), io::ErrorKind::BrokenPipe), 3);
+        assert_eq!(exit_code(corruption(), io::ErrorKind::StorageFull), 3);
         assert_eq!(exit_code(Err(CommandError::Signal(2)), io::ErrorKind::BrokenPipe), 130);
         let mut out = Output::into(Box::new(Vec::new()), Box::new(io::sink()), false, false);
         assert_eq!(finish_command(Ok(Status::Losses), &mut out), 6);

@@ -225,7 +225,7 @@ impl<'o> Dump<'o> {
             Ok((findings, remedy, shown, targets))
         })?;
 
-        for found in findings.into_iter().filter(Finding::is_damage) {
+        for found in findings.into_iter().filter(Finding::is_corruption) {
             self.add_status(finding::status(&found));
             if !shown.contains(&found.path) || is_unseen_by_dump(&found) {
                 self.report_elsewhere(found, Some(remedy));
@@ -243,9 +243,9 @@ impl<'o> Dump<'o> {
 
     /// Returns the color and the verdict of a terminal view's last line. `damaged` is the number of corrupt
     /// places that this line states already, and `intact` is its text for no problem at all.
-    fn verdict(&self, damaged: u64, intact: &'static str) -> (Style, Option<&'static str>) {
-        let is_corrupt = self.status == Status::Damage || damaged > 0;
-        let text = match (is_corrupt && damaged == 0, self.is_incomplete) {
+    fn verdict(&self, corrupt: u64, intact: &'static str) -> (Style, Option<&'static str>) {
+        let is_corrupt = self.status == Status::Corruption || corrupt > 0;
+        let text = match (is_corrupt && corrupt == 0, self.is_incomplete) {
             (true, true) => Some("corruption elsewhere in the store; the dump is incomplete"),
             (true, false) => Some("corruption elsewhere in the store"),
             (false, true) => Some("the dump is incomplete"),
@@ -263,7 +263,7 @@ impl<'o> Dump<'o> {
     fn count_file(&mut self, is_intact: bool) {
         self.files += 1;
         if !is_intact {
-            self.add_status(Status::Damage);
+            self.add_status(Status::Corruption);
         }
     }
 
@@ -299,22 +299,22 @@ impl<'o> Dump<'o> {
     }
 
     /// Prints the last line about a file in the physical view.
-    fn end_of_file(&mut self, path: &Path, counts: &str, damaged: u64) -> CliResult<()> {
-        let damage = if damaged == 0 {
+    fn end_of_file(&mut self, path: &Path, counts: &str, corrupt: u64) -> CliResult<()> {
+        let corruption = if corrupt == 0 {
             "no corruption".to_owned()
         } else {
-            plural(damaged, "corrupt place")
+            plural(corrupt, "corrupt place")
         };
-        self.out.line(format!("{}: {counts}, {damage}", path.display()))?;
-        self.report_corrupt_file(path, damaged);
+        self.out.line(format!("{}: {counts}, {corruption}", path.display()))?;
+        self.report_corrupt_file(path, corrupt);
         Ok(())
     }
 
     /// Reports on standard error that a dumped file is corrupt.
-    fn report_corrupt_file(&mut self, path: &Path, damaged: u64) {
-        if damaged > 0 {
-            self.out.note_status(Status::Damage);
-            let places = plural(damaged, "corrupt place");
+    fn report_corrupt_file(&mut self, path: &Path, corrupt: u64) {
+        if corrupt > 0 {
+            self.out.note_status(Status::Corruption);
+            let places = plural(corrupt, "corrupt place");
             self.out.error(format!("{} has {places}, shown above", path.display()));
         }
     }

@@ -121,7 +121,7 @@ pub(super) fn check_short_row(
     let why = cell_count_error(cells, columns);
     if lines.is_unterminated() {
         let why = format!("the input is truncated: {why}, and the row has no line ending");
-        return Err(InputError::Damaged(lines.error(why).to_string()));
+        return Err(InputError::Corrupt(lines.error(why).to_string()));
     }
     if cells == 1 {
         return Err(lines.error(format!("{why}; a footer or a note is not a row")));

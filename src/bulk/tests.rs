@@ -130,7 +130,7 @@ proptest! {
             let header = bytes.iter().position(|byte| *byte == b'\n').unwrap();
             for cut in 0..bytes.len() - 1 {
                 let items: Vec<_> = open(&bytes[..cut], Some(format)).into_iter().flatten().collect();
-                let is_noticed = items.iter().any(|it| matches!(it, Err(InputError::Damaged(_))));
+                let is_noticed = items.iter().any(|it| matches!(it, Err(InputError::Corrupt(_))));
                 prop_assert!(is_noticed || cut < header, "{:?} cut at {}: {:?}", format, cut, items);
                 let records: Vec<Record> = items.into_iter().flatten().map(|it| it.record).collect();
                 prop_assert!(pairs.starts_with(&records), "{:?} cut at {}: {:?}", format, cut, records);
@@ -218,7 +218,7 @@ fn a_dump_that_was_changed_is_noticed() {
         let swapped = [lines[0], lines[2], lines[1], lines[3]].join("\n");
         for changed in [fewer, more, swapped, text.replace("zz", "zy")] {
             let last = open(changed.as_bytes(), None).unwrap().last().unwrap();
-            assert!(matches!(last, Err(InputError::Damaged(_))), "{changed}");
+            assert!(matches!(last, Err(InputError::Corrupt(_))), "{changed}");
         }
         let (_, problems) = read([text.as_str(), &text].concat().as_bytes());
         assert!(problems[0].contains("after the dump's end line"), "{problems:?}");

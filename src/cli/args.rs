@@ -54,7 +54,7 @@ pub(crate) use selectors::{KeyFilterArgs, RangeArgs, TimeArgs};
 pub(crate) use single_job::SingleJobArgs;
 pub(crate) use table_dump::{TableArgs, TableVerb};
 pub(crate) use verbs::*;
-pub(crate) use wal_dump::{LogWindow, OpKind, WalArgs, WalVerb};
+pub(crate) use wal_dump::{OpKind, WalArgs, WalVerb, WalWindow};
 
 cfg_select! {
     all(feature = "server", unix) => {

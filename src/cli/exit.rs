@@ -14,8 +14,7 @@ use std::{fmt, io};
 use crate::cli::args::command_table;
 use crate::error::ErrorClass;
 use crate::inspect::check;
-use crate::inspect::finding::Code;
-use crate::inspect::finding::is_store;
+use crate::inspect::finding::{Code, is_store};
 use crate::shell_command::ShellCommand;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
@@ -37,7 +36,7 @@ pub(crate) enum Status {
     /// Wrong usage.
     Usage = 2,
     /// Corruption or a broken invariant in a file that was read.
-    Damage = 3,
+    Corruption = 3,
     /// No result: the store stayed locked past `--wait`, or changed while it was being read.
     Undecided = 4,
     /// I/O error, no such store, not a BeachDB file, an unsupported format version.
@@ -54,7 +53,7 @@ impl Status {
     const PRECEDENCE: [Status; 8] = [
         Status::Usage,
         Status::Violated,
-        Status::Damage,
+        Status::Corruption,
         Status::Failure,
         Status::Undecided,
         Status::Losses,
@@ -68,7 +67,7 @@ impl Status {
             (Status::Done, "success"),
             (Status::Negative, "nothing was found, inputs differ, or a condition failed"),
             (Status::Usage, "the command line or a line of input is invalid"),
-            (Status::Damage, "a corrupt file or truncated input was read"),
+            (Status::Corruption, "a corrupt file or truncated input was read"),
             (
                 Status::Undecided,
                 "the store was locked or changing, `changes` must resync,\n     or beach-crash reached no verdict",
@@ -102,7 +101,7 @@ impl Status {
     pub(crate) fn of(error: &Error) -> Status {
         match error.class() {
             ErrorClass::Invalid => Status::Usage,
-            ErrorClass::Corruption => Status::Damage,
+            ErrorClass::Corruption => Status::Corruption,
             ErrorClass::Conflict => Status::Undecided,
             ErrorClass::Failure => Status::Failure,
         }
@@ -136,7 +135,7 @@ pub(crate) enum CommandError {
     /// error.
     Stream(String, io::Error),
     /// Corrupt input, such as a dump whose count or checksum does not match.
-    Damaged(String),
+    Corrupt(String),
     /// The command has no result, for example because a test run checked nothing.
     Vacuous(String),
     /// The reader closed standard output.
@@ -210,7 +209,7 @@ impl CommandError {
             CommandError::Passed(status) => *status,
             CommandError::Usage(_) => Status::Usage,
             CommandError::Stream(..) => Status::Failure,
-            CommandError::Damaged(_) => Status::Damage,
+            CommandError::Corrupt(_) => Status::Corruption,
             CommandError::Vacuous(_) => Status::Undecided,
             CommandError::ClosedPipe | CommandError::Signal(_) => Status::Done,
             CommandError::During(wrapped) => {
@@ -232,7 +231,7 @@ impl CommandError {
     fn advice(&self) -> Option<String> {
         let CommandError::Engine(error) = self else { return None };
         match error {
-            Error::Corruption(damage) => Some(format!("run: {}", next_step_for(damage))),
+            Error::Corruption(corruption) => Some(format!("run: {}", next_step_for(corruption))),
             Error::Locked { .. } => {
                 Some("run: the same command with a larger --wait SECS".to_owned())
             }
@@ -269,7 +268,7 @@ impl fmt::Display for CommandError {
                 "{error}, a server without a socket in the store's directory; write through its address, {address}, or stop it first"
             )?,
             CommandError::Usage(text)
-            | CommandError::Damaged(text)
+            | CommandError::Corrupt(text)
             | CommandError::Vacuous(text) => {
                 f.write_str(text)?;
             }
@@ -281,8 +280,8 @@ impl fmt::Display for CommandError {
             CommandError::During(wrapped) => write!(f, "{wrapped:#}")?,
         }
 
-        if let CommandError::Engine(Error::Corruption(damage)) = self
-            && let Some(code) = open_failure_code(damage)
+        if let CommandError::Engine(Error::Corruption(corruption)) = self
+            && let Some(code) = open_failure_code(corruption)
         {
             write!(f, " (beach explain {code})")?;
         }
@@ -308,19 +307,19 @@ impl From<Error> for CommandError {
 }
 
 /// Returns the command that checks the store of a corrupt file, or that inspects a loose file.
-fn next_step_for(damage: &Corruption) -> ShellCommand {
-    let name = damage.path.file_name().unwrap_or_default().to_string_lossy();
-    let dir = damage.path.parent().filter(|dir| !dir.as_os_str().is_empty());
+fn next_step_for(corruption: &Corruption) -> ShellCommand {
+    let name = corruption.path.file_name().unwrap_or_default().to_string_lossy();
+    let dir = corruption.path.parent().filter(|dir| !dir.as_os_str().is_empty());
     let dir = dir.unwrap_or(Path::new("."));
-    let is_missing = damage.offset.is_none() && !OsVfs.exists(&damage.path).unwrap_or(true);
-    if is_store(&damage.path) {
-        ShellCommand::beach(&damage.path).words("check")
+    let is_missing = corruption.offset.is_none() && !OsVfs.exists(&corruption.path).unwrap_or(true);
+    if is_store(&corruption.path) {
+        ShellCommand::beach(&corruption.path).words("check")
     } else if is_missing || is_store(dir) {
         ShellCommand::beach(dir).words("check")
     } else if name.ends_with(".sst") {
-        ShellCommand::new("beach-sstDump doctor").path(&damage.path)
+        ShellCommand::new("beach-sstDump doctor").path(&corruption.path)
     } else if name.ends_with(".wal") {
-        ShellCommand::new("beach-walDump").path(&damage.path)
+        ShellCommand::new("beach-walDump").path(&corruption.path)
     } else {
         ShellCommand::new("beach-manifest").path(dir)
     }
@@ -328,10 +327,10 @@ fn next_step_for(damage: &Corruption) -> ShellCommand {
 
 /// Returns the finding code for corruption that keeps a store from opening. Returns `None` for
 /// corruption inside an SSTable, because the store still opens.
-fn open_failure_code(damage: &Corruption) -> Option<Code> {
+fn open_failure_code(corruption: &Corruption) -> Option<Code> {
     let is_in_table =
-        damage.offset.is_some() && damage.path.extension().is_some_and(|it| it == "sst");
-    if is_in_table { None } else { check::code_of(&OsVfs, damage) }
+        corruption.offset.is_some() && corruption.path.extension().is_some_and(|it| it == "sst");
+    if is_in_table { None } else { check::code_of(&OsVfs, corruption) }
 }
 
 /// Whether a store could be created in `dir`: it does not exist, or holds only desktop metadata
@@ -439,7 +438,7 @@ mod tests {
 
     /// The error for each kind of file ends with the command that inspects it.
     #[test]
-    fn damage_names_the_place_and_the_tool() {
+    fn corruption_names_the_place_and_the_tool() {
         let shown = |path: &str| CommandError::from(Error::corruption(path, 16, "bad")).to_string();
         assert_eq!(
             shown("db/000013.sst"),

@@ -23,8 +23,8 @@ pub(crate) fn next_step(found: &Finding) -> Option<String> {
 /// Returns the command that prints the readable part of another engine's lost record or block.
 pub(crate) fn recovery_command(found: &Finding) -> Option<String> {
     let (_, size) = unverified::region(found)?;
-    let tool = if found.code == Code::BlockDamaged { "beach-sstDump" } else { "beach-walDump" };
-    (found.is_damage() || size >= RECOVERABLE_TAIL_SIZE_MIN)
+    let tool = if found.code == Code::BlockCorrupt { "beach-sstDump" } else { "beach-walDump" };
+    (found.is_corruption() || size >= RECOVERABLE_TAIL_SIZE_MIN)
         .then(|| ShellCommand::new(tool).words("--unverified").path(&found.path).to_string())
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn report(out: &mut Output, found: &Finding) -> CliResult<()> {
 
 /// Returns the JSON fields that describe corruption in a part of a file, to be included in that
 /// part's object.
-pub(crate) fn damage(found: Option<&Finding>) -> Option<impl Serialize + use<>> {
+pub(crate) fn corruption(found: Option<&Finding>) -> Option<impl Serialize + use<>> {
     found.map(|found| fields!(damage: found.detail(), code: found.code.id()))
 }
 
@@ -99,14 +99,14 @@ pub(crate) fn print(out: &mut Output, found: &Finding) -> CliResult<()> {
     // The code and the label are the first two words.
     let head_size = line.match_indices(' ').nth(1).map_or(0, |(index, _)| index);
     let (head, rest) = line.split_at(head_size);
-    out.colored_line(if found.is_damage() { RED } else { YELLOW }, head, rest)
+    out.colored_line(if found.is_corruption() { RED } else { YELLOW }, head, rest)
 }
 
 /// The exit status that a finding leads to.
 pub(crate) fn status(found: &Finding) -> Status {
     match found.severity() {
-        Severity::Damage => Status::Damage,
-        Severity::Notice if matches!(found.code, Code::Uncertain | Code::LogUnread) => {
+        Severity::Corruption => Status::Corruption,
+        Severity::Notice if matches!(found.code, Code::Uncertain | Code::WalUnread) => {
             Status::Losses
         }
         Severity::Notice => Status::Done,

@@ -81,7 +81,7 @@ fn name(kind: DataKind) -> &'static str {
     match kind {
         DataKind::Store => "store",
         DataKind::Table => "SSTable",
-        DataKind::Log => "WAL",
+        DataKind::Wal => "WAL",
         DataKind::Manifest => "manifest",
         DataKind::SqliteIndexedDb => "IndexedDB file",
         DataKind::SqliteWebStorage => "web storage file",
@@ -100,7 +100,7 @@ fn command(kind: DataKind, path: &Path) -> ShellCommand {
         }
         DataKind::Store => ShellCommand::beach(path).words("scan"),
         DataKind::Table => ShellCommand::new("beach-sstDump --entries").path(path),
-        DataKind::Log => ShellCommand::new("beach-walDump --ops").path(path),
+        DataKind::Wal => ShellCommand::new("beach-walDump --ops").path(path),
         DataKind::Manifest => ShellCommand::new("beach-manifest").path(path),
         DataKind::SqliteIndexedDb | DataKind::SqliteWebStorage => {
             ShellCommand::new("sqlite3 -readonly").path(path).words(".dump")

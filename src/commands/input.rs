@@ -99,7 +99,7 @@ pub(crate) fn to_command_error(file: &Path, problem: InputError) -> CommandError
         InputError::WrongFileType { expected, detail } => {
             Error::NotOurs { path: name.into(), expected, detail }.into()
         }
-        InputError::Damaged(_) => CommandError::Damaged(text),
+        InputError::Corrupt(_) => CommandError::Corrupt(text),
     }
 }
 

@@ -8,7 +8,7 @@ use crate::inspect::frames::Hole;
 
 /// Formats a finding for the physical view, as in `CORRUPT BW002: checksum mismatch`.
 pub(super) fn verdict(found: &Finding) -> String {
-    let label = if found.is_damage() { "CORRUPT" } else { "notice" };
+    let label = if found.is_corruption() { "CORRUPT" } else { "notice" };
     sentence(label, found, "", &found.detail())
 }
 
@@ -63,7 +63,8 @@ impl FindingText {
         place: &str,
     ) -> FindingText {
         out.note_finding(found);
-        let (color, label) = if found.is_damage() { (RED, corruption) } else { (YELLOW, notice) };
+        let (color, label) =
+            if found.is_corruption() { (RED, corruption) } else { (YELLOW, notice) };
         FindingText { color, text: sentence(label, found, place, &found.detail()) }
     }
 }

@@ -13,8 +13,8 @@ use crate::dump::Dump;
 use crate::foreign::store::ForeignStore;
 use crate::foreign::store::journal::{ForeignJournal, ForeignJournals};
 use crate::foreign::store::records::{ForeignPart, ForeignRecord};
-use crate::foreign::store::wal_dirs::{archive_beside, loose_logs};
-use crate::inspect::wal::LogTotals;
+use crate::foreign::store::wal_dirs::{archive_beside, loose_wals};
+use crate::inspect::wal::WalTotals;
 use crate::inspect::{FileKind, Finding, live_files};
 use crate::session::foreign::hint_at_archive;
 use crate::shell_command::ShellCommand;
@@ -41,7 +41,7 @@ pub(super) fn engines(journal: &ForeignJournal) -> String {
 }
 
 pub(super) fn kind_of(journal: &ForeignJournal) -> FileKind {
-    if journal.source.is_log { FileKind::Wal } else { FileKind::Manifest }
+    if journal.source.is_wal { FileKind::Wal } else { FileKind::Manifest }
 }
 
 /// Prints another engine's record as an object of the kind `t`.
@@ -50,7 +50,7 @@ pub(super) fn print_record_json(
     t: &str,
     record: &ForeignRecord<'_>,
     content: impl Serialize,
-    damage: Option<&Finding>,
+    corruption: Option<&Finding>,
 ) -> CliResult<()> {
     dump.out.report(fields!(
         t,
@@ -59,7 +59,7 @@ pub(super) fn print_record_json(
         synced_upto: 0,
         ..content,
         skipped: record.is_skipped.then_some(true),
-        ..damage: finding::damage(damage),
+        ..corruption: finding::corruption(corruption),
     ))
 }
 
@@ -68,11 +68,11 @@ pub(super) fn print_record_text(
     dump: &mut Dump<'_>,
     record: &ForeignRecord<'_>,
     content: fmt::Arguments<'_>,
-    damage: Option<&Finding>,
+    corruption: Option<&Finding>,
 ) -> CliResult<()> {
     let ForeignRecord { offset, size, is_skipped, .. } = *record;
     let skipped = if is_skipped { "; its engine skips it after the corruption" } else { "" };
-    let verdict = damage.map_or(String::new(), |found| format!("  {}", verdict(found)));
+    let verdict = corruption.map_or(String::new(), |found| format!("  {}", verdict(found)));
     dump.out.line(format_args!("{offset:#010x} {size:>8} {content}{skipped}{verdict}"))
 }
 
@@ -88,7 +88,7 @@ impl Dump<'_> {
         mut dump_file: impl FnMut(&mut Dump<'_>, &ForeignJournal, &ForeignJournals) -> CliResult<bool>,
     ) -> CliResult<bool> {
         let found = if kind == FileKind::Wal {
-            ForeignJournals::with_loose_logs(&self.vfs, path)
+            ForeignJournals::with_loose_wals(&self.vfs, path)
         } else {
             ForeignJournals::of(&self.vfs, path)
         };
@@ -106,7 +106,7 @@ impl Dump<'_> {
             && !has_kind(&other)
             && other.file.path() == path
         {
-            let (what, tool) = if other.source.is_log {
+            let (what, tool) = if other.source.is_wal {
                 ("WAL", "beach-walDump")
             } else {
                 ("manifest", "beach-manifest")
@@ -124,12 +124,12 @@ impl Dump<'_> {
         let selected = || all.files.iter().filter(has_kind).filter(|it| it.is_live || with_old);
         // Skip findings in the files to be dumped, because their dumps report them.
         let is_elsewhere = |found: &&Finding| selected().all(|it| it.file.path() != found.path);
-        let lost = if kind == FileKind::Wal { &all.lost_logs[..] } else { &[] };
+        let lost = if kind == FileKind::Wal { &all.lost_wals[..] } else { &[] };
         for found in
-            all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere).chain(lost)
+            all.findings.iter().filter(|it| it.is_corruption()).filter(is_elsewhere).chain(lost)
         {
             self.add_status(finding::status(found));
-            if found.is_damage() {
+            if found.is_corruption() {
                 self.out.error(found)
             } else {
                 self.out.warn(found)
@@ -148,11 +148,11 @@ impl Dump<'_> {
             self.suggest_recovery();
         }
 
-        let logs = selected().map(|journal| journal.file.path());
+        let wals = selected().map(|journal| journal.file.path());
         if kind == FileKind::Wal
             && with_old
             && live_files::is_dir(&self.vfs, path)
-            && let Some(archive) = archive_beside(&self.vfs, path, logs)
+            && let Some(archive) = archive_beside(&self.vfs, path, wals)
         {
             hint_at_archive(&archive, self.out);
         }
@@ -160,13 +160,13 @@ impl Dump<'_> {
     }
 
     /// Reports the gaps and overlaps between a store's WALs, which no single WAL shows.
-    pub(super) fn report_findings_between_logs(&mut self, path: &Path) -> CliResult<()> {
-        if !live_files::is_dir(&self.vfs, path) || loose_logs(&self.vfs, path).is_some() {
+    pub(super) fn report_findings_between_wals(&mut self, path: &Path) -> CliResult<()> {
+        if !live_files::is_dir(&self.vfs, path) || loose_wals(&self.vfs, path).is_some() {
             return Ok(());
         }
         let store = ForeignStore::open_without_scan(&self.vfs, path);
         // The dump has already reported the WALs that it cannot read.
-        let findings = store.and_then(|store| store.findings_between_logs()).unwrap_or_default();
+        let findings = store.and_then(|store| store.findings_between_wals()).unwrap_or_default();
         for found in &findings {
             self.add_status(finding::status(found));
             self.out.error(found);
@@ -180,18 +180,18 @@ impl Dump<'_> {
         &mut self,
         view: &mut dyn FrameView,
         part: &ForeignPart<'_>,
-        totals: &mut LogTotals,
+        totals: &mut WalTotals,
     ) -> CliResult<()> {
         match *part {
             ForeignPart::Hole(ref hole) => {
-                totals.damaged += u64::from(hole.is_damage());
-                totals.torn += u64::from(!hole.is_damage());
+                totals.corrupt += u64::from(hole.is_corruption());
+                totals.torn += u64::from(!hole.is_corruption());
                 totals.ops_missing += hole.ops_missing().unwrap_or(0);
                 view.hole(self, hole)?;
                 self.finding(Some(&hole.finding))
             }
             ForeignPart::Unused(offset, size) => view.unused(self, offset, size),
-            ForeignPart::Remains(offset, size, log) => view.remains(self, offset, size, log),
+            ForeignPart::Remains(offset, size, wal) => view.remains(self, offset, size, wal),
             ForeignPart::Record(_) | ForeignPart::Remark(..) => Ok(()),
         }
     }

@@ -23,7 +23,7 @@ pub(super) struct FileFacts<'a> {
     pub(super) engines: Option<String>,
     /// Whether the title must say that the store no longer needs the file.
     pub(super) is_retained: bool,
-    pub(super) damage: Option<&'a Finding>,
+    pub(super) corruption: Option<&'a Finding>,
 }
 
 /// The start of a file of LevelDB, RocksDB or Pebble, which has no header on disk.
@@ -41,7 +41,7 @@ impl Part for FileHeader {
             size: self.size,
             ..header: &self.header,
             keyspace_names: dump.legend_field(),
-            ..damage: finding::damage(self.damage.as_ref()),
+            ..corruption: finding::corruption(self.corruption.as_ref()),
         ))?;
         dump.is_legend_due = false;
         Ok(())
@@ -58,15 +58,21 @@ impl Part for FileHeader {
         dump.out.line(format_args!("{}: {facts}, {} bytes", self.path.display(), self.size))?;
         dump.print_legend()?;
 
-        let Some(damage) = &self.damage else { return Ok(()) };
-        dump.out.line(format_args!("0x00000000       64 header  {}", verdict(damage)))
+        let Some(corruption) = &self.corruption else { return Ok(()) };
+        dump.out.line(format_args!("0x00000000       64 header  {}", verdict(corruption)))
     }
 }
 
 impl HeaderPart for FileHeader {
     fn facts(&self) -> FileFacts<'_> {
-        let damage = self.damage.as_ref();
-        FileFacts { path: &self.path, size: self.size, engines: None, is_retained: false, damage }
+        let corruption = self.corruption.as_ref();
+        FileFacts {
+            path: &self.path,
+            size: self.size,
+            engines: None,
+            is_retained: false,
+            corruption,
+        }
     }
 }
 
@@ -101,7 +107,7 @@ impl HeaderPart for ForeignHeader<'_> {
             size: self.size,
             engines: Some(engines(self.journal)),
             is_retained: !self.journal.is_live,
-            damage: None,
+            corruption: None,
         }
     }
 }

@@ -154,7 +154,7 @@ fn read_history(
             HistoryEvent::Finding(found) => {
                 dump.add_status(finding::status(found));
                 dump.finding(Some(found))?;
-                if found.is_damage() {
+                if found.is_corruption() {
                     dump.out.error(found);
                 }
             }
@@ -204,7 +204,8 @@ fn gap_text(gap: MissingEdits) -> String {
 struct EditCounts {
     edits: u64,
     torn: u64,
-    damaged: u64,
+    #[serde(rename = "damaged")]
+    corrupt: u64,
 }
 
 /// The state of a dump of edits, over all manifests.
@@ -350,7 +351,7 @@ impl<'s> EditDump<'s> {
 
         let totals = read_manifest(file, expect, &mut |item| {
             // Corruption after the edit of `--at` counts in the verdict, so it is shown too.
-            if self.is_found && !item.finding().is_some_and(|found| found.is_damage()) {
+            if self.is_found && !item.finding().is_some_and(|found| found.is_corruption()) {
                 return Ok(());
             }
             let is_shown = match &item {
@@ -407,8 +408,8 @@ impl<'s> EditDump<'s> {
         }
 
         let torn = totals.torn;
-        let damaged = totals.damaged;
-        self.end_of_file(dump, file.path(), EditCounts { edits: count, torn, damaged })
+        let corrupt = totals.corrupt;
+        self.end_of_file(dump, file.path(), EditCounts { edits: count, torn, corrupt })
     }
 
     /// Warns if edits of the selected period may be in manifests that no longer exist.
@@ -435,12 +436,12 @@ impl<'s> EditDump<'s> {
         file: EditCounts,
     ) -> CliResult<bool> {
         let edits = count_text(self.filter.shown_in_file(), file.edits);
-        self.view.end_of_file(dump, path, &edits, file.damaged)?;
+        self.view.end_of_file(dump, path, &edits, file.corrupt)?;
 
         self.counts.edits += file.edits;
         self.counts.torn += file.torn;
-        self.counts.damaged += file.damaged;
-        Ok(file.damaged == 0)
+        self.counts.corrupt += file.corrupt;
+        Ok(file.corrupt == 0)
     }
 }
 

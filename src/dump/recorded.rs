@@ -12,7 +12,7 @@ use crate::dump::keyspace_legend::keyspace_names;
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::inventory::StoreView;
 use crate::inspect::live_files::{self, LiveFiles, number_of, table_identity};
-use crate::inspect::log_history::old_logs;
+use crate::inspect::wal_history::old_logs;
 use crate::inspect::{Finding, Header, TableMeta, unfinished};
 use crate::types::{FileId, StoreId};
 use crate::vfs::File;
@@ -59,8 +59,8 @@ impl Recorded for FileExpectation {
             return store.live.manifest_expect;
         }
         let is_retained = path.extension().is_some_and(|it| it == "old");
-        let logs = if is_retained { store.retained_logs() } else { &store.live.logs };
-        logs.iter().find(|(log, _)| is_named(log)).map(|(_, it)| *it).unwrap_or_default()
+        let wals = if is_retained { store.retained_wals() } else { &store.live.wals };
+        wals.iter().find(|(wal, _)| is_named(wal)).map(|(_, it)| *it).unwrap_or_default()
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) struct StoreRecords {
     id: Option<StoreId>,
     tables: BTreeMap<FileNumber, TableMeta>,
     table_ids: HashSet<FileId>,
-    retained_logs: OnceCell<Vec<(PathBuf, FileExpectation)>>,
+    retained_wals: OnceCell<Vec<(PathBuf, FileExpectation)>>,
     names: OnceCell<BTreeMap<Keyspace, String>>,
 }
 
@@ -90,11 +90,11 @@ impl StoreRecords {
         }
     }
 
-    fn retained_logs(&self) -> &[(PathBuf, FileExpectation)] {
-        self.retained_logs.get_or_init(|| {
+    fn retained_wals(&self) -> &[(PathBuf, FileExpectation)] {
+        self.retained_wals.get_or_init(|| {
             let read = || old_logs(&OsVfs, &StoreView::take(&OsVfs, &self.dir)?);
-            let logs = waiting::retry_while_moved(read).unwrap_or_default();
-            logs.into_iter().map(|log| (log.file.path().to_owned(), log.expect)).collect()
+            let wals = waiting::retry_while_moved(read).unwrap_or_default();
+            wals.into_iter().map(|wal| (wal.file.path().to_owned(), wal.expect)).collect()
         })
     }
 
@@ -135,7 +135,7 @@ impl Dump<'_> {
     }
 
     /// Returns what the store in its directory records about a WAL.
-    pub(super) fn recorded_log(&mut self, path: &Path) -> FileExpectation {
+    pub(super) fn recorded_wal(&mut self, path: &Path) -> FileExpectation {
         FileExpectation::of(path, &self.store_at(path))
     }
 }

@@ -116,8 +116,8 @@ impl Dump<'_> {
     /// store's other files.
     fn foreign_tables(&mut self, dir: &Path) -> Result<Vec<OpenedFile<TableRecord>>> {
         let store = waiting::retry_while_moved(|| ForeignStore::open_without_scan(&self.vfs, dir))?;
-        for found in store.findings().iter().filter(|it| it.is_damage()) {
-            self.add_status(Status::Damage);
+        for found in store.findings().iter().filter(|it| it.is_corruption()) {
+            self.add_status(Status::Corruption);
             self.out.error(found);
             self.elsewhere.push(found.clone());
         }

@@ -11,11 +11,11 @@ use crate::inspect::{FileKind, FileType, identify};
 use crate::vfs::File;
 
 /// Prints the unverified operations of the WALs at the paths, including obsolete WALs.
-pub(super) fn logs(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
+pub(super) fn wals(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
     let mut count = 0;
-    let mut dump_log = |dump: &mut Dump<'_>, file: &dyn File, number| {
+    let mut dump_wal = |dump: &mut Dump<'_>, file: &dyn File, number| {
         reject_own(file)?;
-        unverified::read_log(file, number, &mut |item| print(dump, file.path(), item, &mut count))
+        unverified::read_wal(file, number, &mut |item| print(dump, file.path(), item, &mut count))
             .map(|()| true)
     };
     for path in paths {
@@ -23,15 +23,15 @@ pub(super) fn logs(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
             path,
             FileKind::Wal,
             /* with_old */ true,
-            |dump, log, _| dump_log(dump, &*log.file, log.source.number),
+            |dump, wal, _| dump_wal(dump, &*wal.file, wal.source.number),
         )?;
         // A WAL without an intact fragment cannot be recognized, but may still have readable data.
         if !is_recognized {
             let path = std::slice::from_ref(path);
             dump.dump_paths(
                 path,
-                |live| Ok(live.logs),
-                |dump, file, _| dump_log(dump, file, None),
+                |live| Ok(live.wals),
+                |dump, file, _| dump_wal(dump, file, None),
             )?;
         }
     }
@@ -70,7 +70,7 @@ fn print(
         UnverifiedItem::Finding(found) => {
             dump.add_status(finding::status(found));
             finding::report(dump.out, found)?;
-            if found.is_damage() {
+            if found.is_corruption() {
                 dump.out.error(found);
             } else {
                 dump.out.hint(found);

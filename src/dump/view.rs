@@ -38,7 +38,7 @@ pub(super) trait FrameView {
         _: &mut Dump<'_>,
         _offset: u64,
         _size: u64,
-        _log: Option<u32>,
+        _wal: Option<u32>,
     ) -> CliResult<()> {
         Ok(())
     }

@@ -19,21 +19,21 @@ use std::path::{Path, PathBuf};
 use super::foreign_log::reject_foreign;
 use super::hex_dump::HexLayout;
 use crate::SeqNo;
-use crate::cli::args::{LogWindow, WalArgs, WalVerb};
+use crate::cli::args::{WalArgs, WalVerb, WalWindow};
 use crate::cli::{CliResult, CommandError, Output, Status, fields};
 use crate::dump::Dump;
 use crate::foreign::store::journal::ForeignJournals;
 use crate::foreign::store::resolve::OpenTransactions;
 use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::inventory::StoreView;
-use crate::inspect::log_history::old_logs;
 use crate::inspect::region::{Purpose, Region};
+use crate::inspect::wal_history::old_logs;
 use crate::inspect::{FileKind, live_files};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 use filter::{Criteria, Quota, RecordFilter};
 use last::Counted;
-use reader::{LogReader, read_ingests};
+use reader::{WalReader, read_ingests};
 use stats::OpStats;
 use view::Summary;
 use window::StoreHistory;
@@ -118,13 +118,13 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         Mode::Follow(path) => {
             let filter = args.filter(out)?;
             let view = view::choose(args, &filter, out);
-            follow::follow(args, &path, &mut LogReader::new(filter, view), out)
+            follow::follow(args, &path, &mut WalReader::new(filter, view), out)
         }
         Mode::Hex(paths) => {
             let layout = HexLayout::of(args.view, out);
             bytes::hex(Dump::new(out), &paths, layout)
         }
-        Mode::Unverified(paths) => super::unverified::logs(Dump::new(out), &paths),
+        Mode::Unverified(paths) => super::unverified::wals(Dump::new(out), &paths),
         Mode::At { file, offset } => at(file, offset, out),
         Mode::Salvage { bad, good } => salvage::salvage(bad, good, out),
     }
@@ -139,20 +139,20 @@ fn list(args: &WalArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
         None => Counted::default(),
     };
     let view = view::choose(args, &filter, out);
-    let mut reader = LogReader::new(filter, view);
+    let mut reader = WalReader::new(filter, view);
 
     let mut dump = Dump::new(out);
     let mut missing_upto = None;
     let mut open = OpenTransactions::default();
     for path in paths {
         reader.view.begin_path(&mut dump, path);
-        let with_old = args.wants_old_logs();
+        let with_old = args.wants_old_wals();
         let is_foreign =
-            dump.dump_foreign_files(path, FileKind::Wal, with_old, |dump, log, store| {
-                foreign::dump(dump, log, store.state.as_ref(), &mut reader, &mut open)
+            dump.dump_foreign_files(path, FileKind::Wal, with_old, |dump, wal, store| {
+                foreign::dump(dump, wal, store.state.as_ref(), &mut reader, &mut open)
             })?;
         if is_foreign {
-            dump.report_findings_between_logs(path)?;
+            dump.report_findings_between_wals(path)?;
             continue;
         }
 
@@ -168,8 +168,8 @@ fn list(args: &WalArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
         }
         dump.dump_paths(
             std::slice::from_ref(path),
-            |live| Ok(live.logs),
-            |dump, file, expect| reader.log(dump, file, &expect),
+            |live| Ok(live.wals),
+            |dump, file, expect| reader.wal(dump, file, &expect),
         )?;
         reader.remaining_ingests(&mut dump)?;
     }
@@ -183,14 +183,14 @@ fn dump_history(
     dir: &Path,
     counted: &mut Counted,
     dump: &mut Dump<'_>,
-    reader: &mut LogReader,
+    reader: &mut WalReader,
 ) -> CliResult<Option<SeqNo>> {
     let needs_oldest = !reader.filter.quota.is_skipping;
     let store = match counted.stores.remove(dir) {
         Some(store) => store,
         None => StoreHistory::read(dir)?,
     };
-    let history = args.window.logs(dir, store, dump)?;
+    let history = args.window.wals(dir, store, dump)?;
     if needs_oldest
         && args.asks_for_history()
         && let Some(gap) = &history.gap
@@ -198,15 +198,15 @@ fn dump_history(
         dump.out.warn(&gap.warning);
     }
     reader.begin_store(history.ingests, /* with_old */ true);
-    for past in history.logs {
+    for past in history.wals {
         // With `--last`, an intact WAL whose operations are all skipped need not be read again.
-        if past.is_whole && skips_all_of(past.log.file.path(), &counted.files, &reader.filter.quota)
+        if past.is_whole && skips_all_of(past.wal.file.path(), &counted.files, &reader.filter.quota)
         {
             continue;
         }
-        let target = (Ok(past.log.file), past.log.expect);
+        let target = (Ok(past.wal.file), past.wal.expect);
         dump.dump_files(dir, Ok(vec![target]), |dump, file, expect| {
-            reader.log(dump, &**file, &expect)
+            reader.wal(dump, &**file, &expect)
         })?;
     }
     reader.remaining_ingests(dump)?;
@@ -235,11 +235,11 @@ fn end(
     args: &WalArgs,
     paths: &[PathBuf],
     mut dump: Dump<'_>,
-    mut reader: LogReader,
+    mut reader: WalReader,
     missing_upto: Option<SeqNo>,
 ) -> CliResult {
     let is_live_only =
-        !args.wants_old_logs() && paths.iter().all(|path| live_files::is_dir(&OsVfs, path));
+        !args.wants_old_wals() && paths.iter().all(|path| live_files::is_dir(&OsVfs, path));
     let range = &args.select.keys.range;
     let has_key_range = range.from.is_some() || range.to.is_some();
     let totals = reader.totals;
@@ -253,7 +253,7 @@ fn end(
     if is_live_only
         && (totals.ops == 0 || reader.filter.is_active())
         && !dump.is_incomplete
-        && paths.iter().any(|dir| has_retained_logs(dir).unwrap_or(false))
+        && paths.iter().any(|dir| has_retained_wals(dir).unwrap_or(false))
     {
         dump.out.hint("the earlier writes were flushed to SSTables; --old shows the retained WALs");
     }
@@ -264,11 +264,11 @@ fn end(
 impl WalArgs {
     /// Whether the options ask for past writes by their time or their place in the history.
     fn asks_for_history(&self) -> bool {
-        self.old || self.last.is_some() || self.window != LogWindow::default()
+        self.old || self.last.is_some() || self.window != WalWindow::default()
     }
 
     /// The result of a selection must not depend on whether a flush happened to run.
-    fn wants_old_logs(&self) -> bool {
+    fn wants_old_wals(&self) -> bool {
         let selects = self.select.selects_keys() || !self.op.is_empty();
         self.asks_for_history() || (selects && !self.tail)
     }
@@ -291,9 +291,9 @@ impl WalArgs {
 }
 
 /// Whether a store of any engine has WALs that only `--old` shows.
-fn has_retained_logs(dir: &Path) -> crate::Result<bool> {
-    Ok(match ForeignJournals::with_loose_logs(&OsVfs, dir)? {
-        Some(store) => store.files.iter().any(|it| it.source.is_log && !it.is_live),
+fn has_retained_wals(dir: &Path) -> crate::Result<bool> {
+    Ok(match ForeignJournals::with_loose_wals(&OsVfs, dir)? {
+        Some(store) => store.files.iter().any(|it| it.source.is_wal && !it.is_live),
         None => !old_logs(&OsVfs, &StoreView::take(&OsVfs, dir)?)?.is_empty(),
     })
 }
@@ -311,7 +311,7 @@ fn at(path: &Path, offset: u64, out: &mut Output) -> CliResult {
     out.line(format!("{}@{offset:#x}: {}", path.display(), region_line(&region)))?;
     out.report(fields!("region", ..region: &region, byte: offset))?;
     let status = match region.purpose {
-        Purpose::Unexplained => Status::Damage,
+        Purpose::Unexplained => Status::Corruption,
         _ => Status::Done,
     };
     out.end(status, fields!(regions: 1))

@@ -39,7 +39,7 @@ use super::tree::retained_wals;
 use super::tree::superversion::SuperVersion;
 use super::tree::table_cache::TableCache;
 use super::tree::version::Version;
-use super::write::close::LIVE_LOGS_MAX;
+use super::write::close::LIVE_WALS_MAX;
 use super::write::full_disk::release_reserve;
 use super::write::manifest::Manifest;
 use super::write::wal::{ResumeState, Wal};
@@ -232,7 +232,7 @@ fn create(
 
     // Fill the first WAL with zeros. That pays off if it is synced often, and costs little if it
     // stays small.
-    let (log, log_file) = files.create_log(Fill::Zeros, 0, 0)?;
+    let (meta, wal_file) = files.create_wal(Fill::Zeros, 0, 0)?;
     let first = Edit {
         reason: Reason::Create,
         store: Some(StoreInfo {
@@ -245,17 +245,17 @@ fn create(
                 .format_version(),
         }),
         last_seqno: Some(SeqNo::ZERO),
-        logs_added: vec![log],
+        logs_added: vec![meta],
         ..Edit::default()
     };
     let manifest =
         Manifest::create(&files, first, options.manifest_size).map_err(WriteFailure::into_error)?;
-    let mut wal = Wal::fresh(&files, &counters, log, log_file);
+    let mut wal = Wal::fresh(&files, &counters, meta, wal_file);
     wal.mark()?;
 
     let (memtable, memtable_writer) = Memtable::new();
     let write_state = WriteState {
-        memtable_logs: vec![wal.number()],
+        memtable_wals: vec![wal.number()],
         wal,
         memtable: memtable_writer,
         last_seqno: SeqNo::ZERO,
@@ -324,11 +324,11 @@ fn resume(
         recover::recover(&files, &counters, &mut manifest, &loaded)?
     };
     manifest.roll_over_after_failure().map_err(WriteFailure::into_error)?;
-    remove_orphans(&files, &manifest, loaded.state.logs_dropped_upto, loaded.names)?;
+    remove_orphans(&files, &manifest, loaded.state.wals_dropped_upto, loaded.names)?;
 
     let state = manifest.state().clone();
     let mut write_state = WriteState {
-        memtable_logs: state.logs.keys().copied().collect(),
+        memtable_wals: state.logs.keys().copied().collect(),
         wal,
         memtable: loaded.memtable_writer,
         last_seqno: loaded.last_seqno,
@@ -360,7 +360,7 @@ fn resume_clean(
     counters: &Arc<HandleCounters>,
     loaded: &LoadedStore,
 ) -> Result<Wal> {
-    let Some((live, older)) = loaded.logs.split_last() else {
+    let Some((live, older)) = loaded.wals.split_last() else {
         // Cannot happen: `is_clean` has checked the last WAL.
         return Err(Error::corruption(
             &files.dir,
@@ -373,8 +373,8 @@ fn resume_clean(
     // If any part of the live WAL is recorded as synced, the older WALs are fully synced too.
     let unsynced: Vec<_> = older
         .iter()
-        .filter(|log| log.facts.recorded_end.is_none() && scan.promised == 0)
-        .map(|log| (log.meta.number, Arc::clone(&log.file)))
+        .filter(|wal| wal.facts.recorded_end.is_none() && scan.promised == 0)
+        .map(|wal| (wal.meta.number, Arc::clone(&wal.file)))
         .collect();
     let at = ResumeState {
         end: scan.valid_end,
@@ -516,11 +516,11 @@ impl StoreWriter {
     /// larger memory budget has left more writes than this handle should hold.
     fn flush_if_replayed_too_much(&self) {
         let mut write_state = self.write_state.lock();
-        let has_many_logs =
-            !self.reader.recovery.clean && write_state.memtable_logs.len() > LIVE_LOGS_MAX;
+        let has_many_wals =
+            !self.reader.recovery.clean && write_state.memtable_wals.len() > LIVE_WALS_MAX;
         let size_max =
             self.reader.options.memtable_size_max().max(self.reader.options.memory_size / 2);
-        if !has_many_logs && write_state.memtable.memtable().size_bytes() <= size_max {
+        if !has_many_wals && write_state.memtable.memtable().size_bytes() <= size_max {
             return;
         }
         if let Err(error) = self.rotate(&mut write_state, /* expected */ 0) {

@@ -3,7 +3,6 @@
 
 mod eviction;
 pub(super) mod files;
-pub(super) mod log_history;
 mod memory_budget;
 pub(super) mod obsolete;
 pub(crate) mod retained_wals;
@@ -11,3 +10,4 @@ pub(crate) mod shape;
 pub(super) mod superversion;
 pub(super) mod table_cache;
 pub(super) mod version;
+pub(super) mod wal_history;

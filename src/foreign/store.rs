@@ -54,7 +54,7 @@ use crate::format::keyspace::{DEFAULT_NAME, Keyspace};
 use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::du::{Du, DuItem, PrefixCut, with_versions};
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::inventory::StoreLog;
+use crate::inspect::inventory::StoreWal;
 use crate::inspect::live_files;
 use crate::inspect::versions::VersionQuery;
 use crate::vfs::{File, Vfs};
@@ -80,9 +80,9 @@ pub struct ForeignStore {
     /// The SSTables, in the reverse of the order in which a read searches them.
     tables: Arc<Vec<PlacedTable>>,
     /// The WALs, oldest first. The segments of a Pebble WAL share its number.
-    logs: Vec<StoreLog>,
-    /// The versions that [`ForeignStore::read_logs_once`] has kept for later queries.
-    sorted_logs: Option<Arc<versions::SortedLogs>>,
+    wals: Vec<StoreWal>,
+    /// The versions that [`ForeignStore::read_wals_once`] has kept for later queries.
+    sorted_wals: Option<Arc<versions::SortedWals>>,
     blobs: Arc<BlobFiles>,
     pebble_blobs: Arc<BlobCatalog>,
     /// All other files, with their sizes.
@@ -131,7 +131,7 @@ impl ForeignStore {
     /// [`Error::Io`].
     pub fn open(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
         let mut store = ForeignStore::open_without_scan(vfs, dir)?;
-        store.find_switched_logs(vfs)?;
+        store.find_switched_wals(vfs)?;
         for it in Arc::make_mut(&mut store.tables) {
             if it.table.file.is_live && !it.is_ordered && it.shape.is_plain() {
                 store.findings.extend(it.table.find_order()?);
@@ -151,7 +151,7 @@ impl ForeignStore {
         let discover = || {
             let store = discover::discover(vfs, dir, dialect)?;
             let corruptions: Vec<_> =
-                store.findings.iter().filter(|it| it.is_damage()).cloned().collect();
+                store.findings.iter().filter(|it| it.is_corruption()).cloned().collect();
             Ok((store, corruptions))
         };
         let (mut store, _) =
@@ -297,7 +297,7 @@ impl ForeignStore {
     /// Starts the disk usage report with the total number of files, and the sizes of the files that
     /// hold no live key versions.
     fn files(&self) -> Result<Du> {
-        let files = self.tables.len() + self.logs.len() + self.blobs.len() + self.others.len();
+        let files = self.tables.len() + self.wals.len() + self.blobs.len() + self.others.len();
         let mut du = Du { files: files as u64, ..Du::default() };
         for (what, size) in &self.others {
             du.sums.add(*what, *size, 1);
@@ -312,9 +312,9 @@ impl ForeignStore {
     /// obsolete ones otherwise.
     fn data_files(&self, is_live: bool) -> impl Iterator<Item = &Arc<dyn File>> {
         let tables = self.tables.iter().map(|it| (&it.table.file.file, it.table.file.is_live));
-        let logs = self.logs.iter().map(|it| (&it.file, it.is_live));
+        let wals = self.wals.iter().map(|it| (&it.file, it.is_live));
         let blobs = self.blobs.values().map(|it| (&it.file, it.is_live));
-        let all = tables.chain(logs).chain(blobs);
+        let all = tables.chain(wals).chain(blobs);
         all.filter(move |(_, is_file_live)| *is_file_live == is_live).map(|(file, _)| file)
     }
 
@@ -329,7 +329,7 @@ impl ForeignStore {
     }
 
     fn missing_blobs(&self, number: u64) -> Finding {
-        self.missing(Code::BlobDamaged, &format!("{number:06}.blob"), "blob_dir=")
+        self.missing(Code::BlobCorrupt, &format!("{number:06}.blob"), "blob_dir=")
     }
 }
 

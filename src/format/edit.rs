@@ -14,7 +14,7 @@ use super::timeline::Timeline;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 
 pub use cause::Cause;
-pub(crate) use hints::{AppliedDeletes, DroppedLog, IngestId, PastTree, UndoHint, UndoPoint};
+pub(crate) use hints::{AppliedDeletes, DroppedWal, IngestId, PastTree, UndoHint, UndoPoint};
 
 /// Readers skip unknown fields with this tag or a higher one.
 pub const HINT_TAG_MIN: u8 = 128;
@@ -40,18 +40,18 @@ pub struct Edit {
     /// WALs that were created.
     pub logs_added: Vec<LogMeta>,
     /// WALs that were preallocated further, each with its new size.
-    pub logs_grown: Vec<(FileNumber, u64)>,
+    pub wals_grown: Vec<(FileNumber, u64)>,
     /// WALs that were recovered, each with the offset at which its durable frames end.
     ///
     /// Recovery has copied any later writes that it replayed to a new WAL, so a reader must ignore
     /// all bytes from this offset on.
-    pub logs_ended: Vec<(FileNumber, u64)>,
+    pub wals_ended: Vec<(FileNumber, u64)>,
     /// WALs that are no longer needed.
     pub logs_dropped: Vec<FileNumber>,
     /// No WAL with this number or a smaller one is needed.
-    pub logs_dropped_upto: Option<FileNumber>,
+    pub wals_dropped_upto: Option<FileNumber>,
     /// A WAL and the offset up to which it is synced.
-    pub log_synced: Option<(FileNumber, u64)>,
+    pub wal_synced: Option<(FileNumber, u64)>,
     /// SSTables that were created or moved, each with its new level.
     pub tables_added: Vec<(Level, TableMeta)>,
     /// SSTables that were removed, each with its former level.

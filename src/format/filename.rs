@@ -57,7 +57,7 @@ pub enum FileName {
     /// A write-ahead log, `000006.wal`.
     Log(FileNumber),
     /// A retained WAL, whose writes are already in SSTables: `000006.wal.old`.
-    OldLog(FileNumber),
+    OldWal(FileNumber),
     /// A manifest, `MANIFEST-000005`.
     Manifest(FileNumber),
     /// [`CURRENT`].
@@ -116,7 +116,7 @@ pub fn log(number: FileNumber) -> String {
 
 /// The name of a retained WAL: one that an edit has dropped but that is kept on disk.
 #[must_use]
-pub fn old_log(number: FileNumber) -> String {
+pub fn old_wal(number: FileNumber) -> String {
     format!("{number}.wal.old")
 }
 
@@ -149,7 +149,7 @@ pub fn parse(name: &str) -> FileName {
             } else if let Some(digits) = name.strip_suffix(".wal") {
                 numbered(digits, FileName::Log)
             } else if let Some(digits) = name.strip_suffix(".wal.old") {
-                numbered(digits, FileName::OldLog)
+                numbered(digits, FileName::OldWal)
             } else {
                 FileName::Other
             }
@@ -165,7 +165,7 @@ impl FileName {
             FileName::Table(number)
             | FileName::TableAside(number)
             | FileName::Log(number)
-            | FileName::OldLog(number)
+            | FileName::OldWal(number)
             | FileName::Manifest(number) => Some(number),
             FileName::Current
             | FileName::CurrentTemp

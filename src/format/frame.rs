@@ -11,7 +11,7 @@ use strum::FromRepr;
 use super::coding::{ByteReader, FlippedBit, crc32, find_flipped_bit, mix};
 use crate::types::FileId;
 
-pub use content::LogRecord;
+pub use content::WalRecord;
 pub use payload::{BatchPayload, ClosePayload, EndPayload, GapPayload, MarkPayload, TimePayload};
 
 /// Size of a frame's header, in bytes.

@@ -92,7 +92,7 @@ pub enum HeaderError {
     /// The header is intact, but has this later format version.
     Newer(u16),
     /// The header is a corrupt BeachDB header, for this reason.
-    Damaged(String),
+    Corrupt(String),
 }
 
 impl Header {
@@ -125,7 +125,7 @@ impl Header {
     ///
     /// # Errors
     /// See [`HeaderError`]. A header that is one flipped bit away from a valid header is
-    /// [`HeaderError::Damaged`], so that corruption is not mistaken for a foreign file.
+    /// [`HeaderError::Corrupt`], so that corruption is not mistaken for a foreign file.
     pub fn decode(bytes: &[u8], kind: FileKind) -> Result<Header, HeaderError> {
         let bytes: &[u8; HEADER_SIZE] = bytes.first_chunk().ok_or(HeaderError::TooShort)?;
         let words = bytes.as_chunks::<8>().0;
@@ -139,10 +139,10 @@ impl Header {
             return Err(HeaderError::Newer(version));
         }
         if version == 0 {
-            return Err(HeaderError::Damaged("format version is 0".to_owned()));
+            return Err(HeaderError::Corrupt("format version is 0".to_owned()));
         }
         if bytes[10..16].iter().chain(&bytes[48..CHECKED_SIZE]).any(|&byte| byte != 0) {
-            return Err(HeaderError::Damaged("reserved bytes are not zero".to_owned()));
+            return Err(HeaderError::Corrupt("reserved bytes are not zero".to_owned()));
         }
 
         let word = |index: usize| u64::from_le_bytes(words[index]);
@@ -166,14 +166,14 @@ fn verify_checksum(bytes: &[u8], magic: [u8; 8], kind: FileKind) -> Result<(), H
         return Ok(());
     }
     if bytes.iter().all(|&byte| byte == 0) {
-        return Err(HeaderError::Damaged("the header is all zeros".to_owned()));
+        return Err(HeaderError::Corrupt("the header is all zeros".to_owned()));
     }
 
     let near = (u64::from_le_bytes(magic) ^ u64::from_le_bytes(kind.magic())).count_ones() <= 1;
     if near {
         let flipped = find_flipped_bit(stored, computed, CHECKED_SIZE);
         let why = if flipped.is_some() { "; one flipped bit explains it" } else { "" };
-        return Err(HeaderError::Damaged(format!(
+        return Err(HeaderError::Corrupt(format!(
             "header checksum is {stored:08x}, expected {computed:08x}{why}"
         )));
     }
@@ -231,12 +231,12 @@ mod tests {
     /// Flips each bit of a header in turn. Every result is reported as corruption caused by one
     /// flipped bit, never accepted or mistaken for a foreign file.
     #[test]
-    fn every_flipped_bit_of_a_header_is_damage() {
+    fn every_flipped_bit_of_a_header_is_corruption() {
         for bit in 0..HEADER_SIZE * 8 {
             let mut bytes = header().encode();
             bytes[bit / 8] ^= 1 << (bit % 8);
             match Header::decode(&bytes, FileKind::Wal) {
-                Err(HeaderError::Damaged(detail)) => {
+                Err(HeaderError::Corrupt(detail)) => {
                     assert!(detail.contains("one flipped bit"), "bit {bit}: {detail}");
                 }
                 other => panic!("bit {bit}: {other:?}"),
@@ -263,13 +263,13 @@ mod tests {
         );
 
         assert_eq!(decode(&resealed(|bytes| bytes[8] = 5)), Err(HeaderError::Newer(5)));
-        for damaged in [
+        for corrupt in [
             resealed(|bytes| bytes[8] = 0),
             resealed(|bytes| bytes[10] = 1),
             resealed(|bytes| bytes[59] = 1),
             [0; HEADER_SIZE],
         ] {
-            assert!(matches!(decode(&damaged), Err(HeaderError::Damaged(_))));
+            assert!(matches!(decode(&corrupt), Err(HeaderError::Corrupt(_))));
         }
 
         assert_eq!(FileKind::sniff(&bytes), Some(FileKind::Wal));

@@ -34,10 +34,10 @@ pub struct State {
     /// The WALs that hold writes that are not yet in an SSTable, oldest first.
     pub logs: BTreeMap<FileNumber, LogState>,
     /// Every WAL up to this number has been dropped, so any such file is an orphan.
-    pub logs_dropped_upto: FileNumber,
+    pub wals_dropped_upto: FileNumber,
     /// The newest record of WAL durability (a "promise"): the WAL's number and the offset up to
     /// which it is synced.
-    pub log_synced: Option<(FileNumber, u64)>,
+    pub wal_synced: Option<(FileNumber, u64)>,
     /// The SSTables. Clones of a state share the tree until one of them applies an edit (copy on
     /// write).
     pub tree: Arc<Tree>,
@@ -68,7 +68,7 @@ impl State {
         }
 
         self.advance_numbers(edit)?;
-        self.apply_logs(edit)?;
+        self.apply_wals(edit)?;
         if !edit.tables_removed.is_empty() || !edit.tables_added.is_empty() {
             Arc::make_mut(&mut self.tree).apply(edit)?;
         }
@@ -86,17 +86,17 @@ impl State {
             store: self.store.clone(),
             next_file: Some(self.next_file),
             last_seqno: Some(self.last_seqno),
-            logs_dropped_upto: Some(self.logs_dropped_upto),
-            log_synced: self.log_synced,
+            wals_dropped_upto: Some(self.wals_dropped_upto),
+            wal_synced: self.wal_synced,
             counters: Some(self.counters),
             lineage: self.lineage,
             timeline: self.timeline.clone(),
             ..Edit::default()
         };
-        for (number, log) in &self.logs {
-            edit.logs_added.push(log.meta);
-            if let Some(end) = log.end {
-                edit.logs_ended.push((*number, end));
+        for (number, wal) in &self.logs {
+            edit.logs_added.push(wal.meta);
+            if let Some(end) = wal.end {
+                edit.wals_ended.push((*number, end));
             }
         }
         for (level, tables) in self.tables() {
@@ -137,40 +137,40 @@ impl State {
         Ok(())
     }
 
-    fn apply_logs(&mut self, edit: &Edit) -> Result<(), String> {
+    fn apply_wals(&mut self, edit: &Edit) -> Result<(), String> {
         for meta in &edit.logs_added {
-            let log = LogState { meta: *meta, end: None };
-            if self.logs.insert(meta.number, log).is_some() {
+            let wal = LogState { meta: *meta, end: None };
+            if self.logs.insert(meta.number, wal).is_some() {
                 return Err(format!("WAL {} is added twice", meta.number));
             }
         }
-        for (number, size) in &edit.logs_grown {
-            let log = self
+        for (number, size) in &edit.wals_grown {
+            let wal = self
                 .logs
                 .get_mut(number)
                 .ok_or(format!("the edit grows WAL {number}, which is not live"))?;
-            log.meta.size = log.meta.size.max(*size);
+            wal.meta.size = wal.meta.size.max(*size);
         }
-        for (number, end) in &edit.logs_ended {
-            let log = self
+        for (number, end) in &edit.wals_ended {
+            let wal = self
                 .logs
                 .get_mut(number)
                 .ok_or(format!("the edit ends WAL {number}, which is not live"))?;
-            log.end = Some(*end);
+            wal.end = Some(*end);
         }
 
         for number in &edit.logs_dropped {
             self.logs
                 .remove(number)
                 .ok_or(format!("the edit drops WAL {number}, which is not live"))?;
-            self.logs_dropped_upto = self.logs_dropped_upto.max(*number);
+            self.wals_dropped_upto = self.wals_dropped_upto.max(*number);
         }
-        if let Some(number) = edit.logs_dropped_upto {
-            self.logs_dropped_upto = self.logs_dropped_upto.max(number);
+        if let Some(number) = edit.wals_dropped_upto {
+            self.wals_dropped_upto = self.wals_dropped_upto.max(number);
         }
 
-        if edit.log_synced.is_some() {
-            self.log_synced = edit.log_synced;
+        if edit.wal_synced.is_some() {
+            self.wal_synced = edit.wal_synced;
         }
         Ok(())
     }

@@ -6,13 +6,13 @@ use serde::Serialize;
 
 /// Declares the usage categories, each with its variant name and its label in the report.
 macro_rules! byte_uses {
-    ($($name:ident = $line:literal;)*) => {
+    ($($(#[$attribute:meta])? $name:ident = $line:literal;)*) => {
         /// A category of disk usage.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
         #[serde(rename_all = "snake_case")]
         #[repr(u8)]
         pub enum ByteUse {
-            $(#[doc = $line] $name,)*
+            $(#[doc = $line] $(#[$attribute])? $name,)*
         }
 
         impl ByteUse {
@@ -36,18 +36,25 @@ byte_uses! {
     Filter = "SSTables: Bloom filters";
     Properties = "SSTables: properties";
     Trailers = "SSTables: footers and block trailers";
-    LogLive = "WALs: values that a read returns";
-    LogShadowed = "WALs: older values, hidden by newer versions";
-    LogTombstones = "WALs: tombstones";
-    LogOverhead = "WALs: headers, frames, marks";
-    LogUnused = "WALs: allocated, not used yet";
-    LogDead = "WALs: left out by recovery";
+    #[serde(rename = "log_live")]
+    WalLive = "WALs: values that a read returns";
+    #[serde(rename = "log_shadowed")]
+    WalShadowed = "WALs: older values, hidden by newer versions";
+    #[serde(rename = "log_tombstones")]
+    WalTombstones = "WALs: tombstones";
+    #[serde(rename = "log_overhead")]
+    WalOverhead = "WALs: headers, frames, marks";
+    #[serde(rename = "log_unused")]
+    WalUnused = "WALs: allocated, not used yet";
+    #[serde(rename = "log_dead")]
+    WalDead = "WALs: left out by recovery";
     OldLogs = "retained WALs";
     Manifest = "the manifest";
     History = "manifests before it";
     Names = "CURRENT, LOCK and SETTINGS";
     Orphans = "orphans and leftovers";
-    Damaged = "corrupt";
+    #[serde(rename = "damaged")]
+    Corrupt = "corrupt";
     Unknown = "files of others";
 }
 

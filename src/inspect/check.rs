@@ -12,24 +12,22 @@
 //! - A file that cannot be read at all (an I/O error, a later format) is reported in
 //!   [`CheckReport::failed`], and the others are still checked.
 
-mod logs;
 mod order;
 pub(super) mod tables;
+mod wals;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::directory;
 use super::finding::{Code, Finding, Severity};
 use super::frames::FileExpectation;
 use super::inventory::StoreView;
-use super::live_files;
-use super::log_history;
 use super::manifest::history::predecessors;
 use super::manifest::read_totals;
-use super::wal::read_log;
+use super::wal::read_wal;
+use super::{directory, live_files, wal_history};
 use crate::error::{Corruption, Error, Result};
 use crate::format::filename;
 use crate::record;
@@ -57,7 +55,8 @@ pub struct CheckReport {
     /// The number of entries in SSTables and operations in WALs.
     pub entries: u64,
     /// The number of findings that are corruption.
-    pub damaged: u64,
+    #[serde(rename = "damaged")]
+    pub corrupt: u64,
     /// The number of findings that are only notices.
     pub notices: u64,
     /// The errors for files that could not be read at all.
@@ -69,7 +68,7 @@ impl CheckReport {
     /// Whether every file was read and no corruption was found.
     #[must_use]
     pub fn is_sound(&self) -> bool {
-        self.damaged == 0 && self.failed.is_empty()
+        self.corrupt == 0 && self.failed.is_empty()
     }
 
     fn count_file(&mut self, bytes: u64) {
@@ -94,10 +93,10 @@ pub fn check<E: From<Error>>(
     let mut report = CheckReport::default();
     check_one(vfs, dir, options, visit, &mut report)?;
 
-    let log = dir.join(filename::CLUSTER_LOG);
-    if live_files::was_created(vfs, &log)? {
+    let wal = dir.join(filename::CLUSTER_LOG);
+    if live_files::was_created(vfs, &wal)? {
         let options = CheckOptions { known: &[], ..*options };
-        check_one(vfs, &log, &options, visit, &mut report)?;
+        check_one(vfs, &wal, &options, visit, &mut report)?;
     }
     Ok(report)
 }
@@ -105,16 +104,17 @@ pub fn check<E: From<Error>>(
 /// Returns the finding code that [`check`] reports for the corruption that kept a store from
 /// opening. Does not read any SSTable.
 #[must_use]
-pub fn code_of(vfs: &dyn Vfs, damage: &Corruption) -> Option<Code> {
-    if damage.path.ends_with(filename::SETTINGS) {
-        return Some(Code::SettingsDamaged);
+pub fn code_of(vfs: &dyn Vfs, corruption: &Corruption) -> Option<Code> {
+    if corruption.path.ends_with(filename::SETTINGS) {
+        return Some(Code::SettingsCorrupt);
     }
-    let (view, logs) = logs::read_until_stable(vfs, damage.path.parent()?).ok()?;
-    let found = view.findings.iter().chain(&logs.findings);
-    let found = found.filter(|it| it.severity() == Severity::Damage);
+    let (view, wals) = wals::read_until_stable(vfs, corruption.path.parent()?).ok()?;
+    let found = view.findings.iter().chain(&wals.findings);
+    let found = found.filter(|it| it.severity() == Severity::Corruption);
     // Prefer the finding with the same path and offset, but accept any other: an inconsistency
     // between two files may be reported for either file.
-    let nearest = found.min_by_key(|it| (it.path != damage.path, it.offset != damage.offset));
+    let nearest =
+        found.min_by_key(|it| (it.path != corruption.path, it.offset != corruption.offset));
     nearest.map(|it| it.code)
 }
 
@@ -126,14 +126,14 @@ pub(super) fn check_one<E: From<Error>>(
     visit: &mut dyn FnMut(Finding) -> Result<(), E>,
     report: &mut CheckReport,
 ) -> Result<(), E> {
-    let (view, logs) = logs::read_until_stable(vfs, dir)?;
+    let (view, wals) = wals::read_until_stable(vfs, dir)?;
     let mut check = Check { report, visit, reported: BTreeSet::new() };
     check.report_all(view.findings.clone())?;
 
-    check.count_metadata_and_logs(vfs, &view)?;
-    check.report.entries += logs.ops;
-    check.report.failed.extend(logs.failed);
-    check.report_all(logs.findings)?;
+    check.count_metadata_and_wals(vfs, &view)?;
+    check.report.entries += wals.ops;
+    check.report.failed.extend(wals.failed);
+    check.report_all(wals.findings)?;
 
     let facts = tables::read(&view, options, &mut check)?;
     check.report_all(order::problems(&view, &facts))?;
@@ -155,8 +155,8 @@ struct Check<'c, E> {
 
 impl<E: From<Error>> Check<'_, E> {
     fn report_finding(&mut self, finding: Finding) -> Result<(), E> {
-        self.report.damaged += u64::from(finding.is_damage());
-        self.report.notices += u64::from(!finding.is_damage());
+        self.report.corrupt += u64::from(finding.is_corruption());
+        self.report.notices += u64::from(!finding.is_corruption());
         self.reported.insert((finding.code, finding.path.clone()));
         (self.visit)(finding)
     }
@@ -181,11 +181,11 @@ impl<E: From<Error>> Check<'_, E> {
 
     /// Adds CURRENT, the manifest and the WALs to the totals. These files were already read when
     /// `view` was created.
-    fn count_metadata_and_logs(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<(), E> {
+    fn count_metadata_and_wals(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<(), E> {
         if let Ok(Some(file)) = open_if_exists(vfs, &view.dir.join(filename::CURRENT)) {
             self.report.count_file(file.size()?);
         }
-        for file in view.manifest.iter().chain(view.logs.iter().map(|log| &log.file)) {
+        for file in view.manifest.iter().chain(view.wals.iter().map(|wal| &wal.file)) {
             self.report.count_file(file.size()?);
         }
         Ok(())
@@ -206,12 +206,12 @@ impl<E: From<Error>> Check<'_, E> {
     /// these files.
     fn old_logs(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Finding>> {
         let mut found = Vec::new();
-        for log in log_history::old_logs(vfs, view)? {
-            self.report.count_file(log.file.size()?);
-            let read = record::none_if_damaged(read_log(&*log.file, &log.expect, &mut |_| Ok(())))?;
-            if read.is_none_or(|totals| totals.damaged > 0) {
+        for wal in wal_history::old_logs(vfs, view)? {
+            self.report.count_file(wal.file.size()?);
+            let read = record::none_if_corrupt(read_wal(&*wal.file, &wal.expect, &mut |_| Ok(())))?;
+            if read.is_none_or(|totals| totals.corrupt > 0) {
                 let what = "a retained WAL is corrupt; the store does not need it";
-                found.push(Finding::new(Code::OldLogDamaged, log.file.path(), what));
+                found.push(Finding::new(Code::OldWalCorrupt, wal.file.path(), what));
             }
         }
         Ok(found)
@@ -226,6 +226,6 @@ impl<E: From<Error>> Check<'_, E> {
         });
         self.report_result(named)?;
         self.report_result(directory::check_settings(vfs, view).map(Vec::from_iter))?;
-        self.report_all(directory::check_unnamed(vfs, view, self.report.damaged > 0)?)
+        self.report_all(directory::check_unnamed(vfs, view, self.report.corrupt > 0)?)
     }
 }

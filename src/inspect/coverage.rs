@@ -11,13 +11,11 @@ use std::sync::Arc;
 use serde::Serialize;
 use strum::VariantArray;
 
-use super::FileType;
 use super::finding::{Code, Finding};
 use super::frames::{self, FileExpectation};
 use super::inventory::StoreView;
-use super::live_files;
 use super::region::{Purpose, Region};
-use super::table;
+use super::{FileType, live_files, table};
 use crate::error::{Error, Result};
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
@@ -145,8 +143,8 @@ impl FileAccounting {
             Ok::<(), Error>(())
         };
         let (kind, laid_out) = match name {
-            FileName::Log(_) | FileName::OldLog(_) => {
-                (FileType::Log, frames::layout(file, FileKind::Wal, expect, &mut take))
+            FileName::Log(_) | FileName::OldWal(_) => {
+                (FileType::Wal, frames::layout(file, FileKind::Wal, expect, &mut take))
             }
             FileName::Manifest(_) => {
                 (FileType::Manifest, frames::layout(file, FileKind::Manifest, expect, &mut take))

@@ -48,7 +48,8 @@ pub struct DiffTotals {
     /// Keys whose values are equal.
     pub equal: u64,
     /// The number of findings that are corruption.
-    pub damaged: u64,
+    #[serde(rename = "damaged")]
+    pub corrupt: u64,
     /// Keys that were not compared, or were compared only in part.
     #[serde(flatten)]
     pub left_out: LeftOut,
@@ -196,7 +197,7 @@ impl VisiblePairs {
     ) -> Result<(), E> {
         self.is_valid = self.seek()?;
         for finding in self.versions.take_findings() {
-            totals.damaged += u64::from(finding.is_damage());
+            totals.corrupt += u64::from(finding.is_corruption());
             visit(DiffItem::Finding(&finding))?;
         }
         if let Some(progress) = self.versions.progress() {

@@ -19,7 +19,6 @@ use super::inventory::StoreView;
 use super::live_files::{self, number_of};
 use super::manifest::read_totals;
 use super::rewind::UNDO_PREFIX;
-use crate::Settings;
 use crate::error::{Error, Result};
 use crate::format::filename::{
     CLUSTER_INCOMING, CLUSTER_LOG, FileName, RESERVE, SETTINGS, SETTINGS_TEMP, is_table_kept,
@@ -27,10 +26,10 @@ use crate::format::filename::{
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::identity;
 use crate::format::state::State;
-use crate::record::{self, none_if_damaged};
-use crate::table;
+use crate::record::{self, none_if_corrupt};
 use crate::types::{FileId, FileNumber, StoreId};
 use crate::vfs::{File, Vfs, open_if_exists};
+use crate::{Settings, table};
 
 /// Checks the manifest against the directory, and checks the saved settings.
 ///
@@ -39,7 +38,7 @@ use crate::vfs::{File, Vfs, open_if_exists};
 pub fn check_directory(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Finding>> {
     let mut findings = check_named(view)?;
     findings.extend(check_settings(vfs, view)?);
-    let is_corrupt = view.findings.iter().chain(&findings).any(Finding::is_damage);
+    let is_corrupt = view.findings.iter().chain(&findings).any(Finding::is_corruption);
     findings.extend(check_unnamed(vfs, view, is_corrupt)?);
     Ok(findings)
 }
@@ -51,8 +50,8 @@ pub(super) fn check_settings(vfs: &dyn Vfs, view: &StoreView) -> Result<Option<F
     }
     match Settings::read(vfs, &view.dir) {
         Ok(_) => Ok(None),
-        Err(Error::Corruption(damage)) => {
-            Ok(Some(Finding::new(Code::SettingsDamaged, damage.path, damage.detail)))
+        Err(Error::Corruption(corruption)) => {
+            Ok(Some(Finding::new(Code::SettingsCorrupt, corruption.path, corruption.detail)))
         }
         Err(error) => Err(error),
     }
@@ -69,19 +68,19 @@ pub(super) fn check_named(view: &StoreView) -> Result<Vec<Finding>> {
         findings.extend(check_header(&**manifest, FileKind::Manifest, None, store)?);
     }
 
-    for log in &view.logs {
-        findings.extend(check_header(&*log.file, FileKind::Wal, log.expect.id, store)?);
-        findings.extend(check_number_allocated(state, &*log.file));
-        let size = log.file.size()?;
-        if let Some(what) = identity::too_short(size, log.expect.size) {
-            findings.push(Finding::new(Code::LogCut, log.file.path(), what).at(size, 0));
+    for wal in &view.wals {
+        findings.extend(check_header(&*wal.file, FileKind::Wal, wal.expect.id, store)?);
+        findings.extend(check_number_allocated(state, &*wal.file));
+        let size = wal.file.size()?;
+        if let Some(what) = identity::too_short(size, wal.expect.size) {
+            findings.push(Finding::new(Code::WalCut, wal.file.path(), what).at(size, 0));
         }
     }
 
     for table in &view.tables {
         findings.extend(check_number_allocated(state, &*table.file));
         let wrong_size = table.check_size()?;
-        let footer = none_if_damaged(table::read_footer(&*table.file))?;
+        let footer = none_if_corrupt(table::read_footer(&*table.file))?;
         if let Some(wrong_size) = wrong_size {
             findings.push(wrong_size);
         } else if let Some((footer, _)) = footer {
@@ -109,8 +108,8 @@ fn check_header(
     id: Option<FileId>,
     store: Option<StoreId>,
 ) -> Result<Option<Finding>> {
-    let Some(header) = none_if_damaged(record::read_header(file, kind))? else { return Ok(None) };
-    let code = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
+    let Some(header) = none_if_corrupt(record::read_header(file, kind))? else { return Ok(None) };
+    let code = of_kind(kind, Code::WalStranger, Code::ManifestStranger);
     let what = identity::header_mismatch(&header, store, id, Some(number_of(file.path())));
     Ok(what.map(|what| Finding::new(code, file.path(), what).at(0, HEADER_SIZE as u64)))
 }
@@ -134,7 +133,7 @@ pub(super) fn check_unnamed(
     let mut findings: Vec<Finding> = Vec::new();
     for (name, path) in view.others() {
         let leftover = match name {
-            FileName::Current | FileName::Lock | FileName::OldLog(_) => continue,
+            FileName::Current | FileName::Lock | FileName::OldWal(_) => continue,
             FileName::TableAside(_) if is_table_kept(&path) => continue,
             FileName::Table(_) | FileName::Log(_) | FileName::Manifest(_) => {
                 findings.extend(check_unreferenced_file(vfs, view, name, path, fate)?);
@@ -227,7 +226,7 @@ fn orphan(
             "a manifest that CURRENT never pointed to",
             "a crash during a manifest rollover can leave this behind",
         ),
-        FileName::Log(_) if number <= state.logs_dropped_upto => {
+        FileName::Log(_) if number <= state.wals_dropped_upto => {
             ("an obsolete WAL", "all its data is in SSTables")
         }
         _ if number >= state.next_file => (
@@ -250,7 +249,7 @@ fn orphan(
 /// This check does not apply to SSTables: an SSTable hard-linked by a checkpoint keeps the id of
 /// its original store.
 fn other_owner(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<Option<StoreId>> {
-    let header = none_if_damaged(record::read_header(file, kind))?;
+    let header = none_if_corrupt(record::read_header(file, kind))?;
     let Some(header) = header.filter(|header| own.is_some_and(|own| own != header.store)) else {
         return Ok(None);
     };
@@ -259,7 +258,7 @@ fn other_owner(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<
 
 /// Keeps the findings whose files still exist and are still unreferenced.
 fn recheck(vfs: &dyn Vfs, view: &StoreView, findings: Vec<Finding>) -> Result<Vec<Finding>> {
-    let Some(again) = none_if_damaged(live_files::live(vfs, &view.dir))? else {
+    let Some(again) = none_if_corrupt(live_files::live(vfs, &view.dir))? else {
         return Ok(findings);
     };
     let names: BTreeSet<String> = vfs.list(&view.dir)?.into_iter().collect();

@@ -131,7 +131,7 @@ pub struct Du {
     /// Files counted.
     pub files: u64,
     /// The number of findings that are corruption.
-    pub damaged: u64,
+    pub corrupt: u64,
 }
 
 /// Counts every byte in a store's directory, but not in subdirectories. With `by_prefix`, also sums
@@ -170,7 +170,7 @@ pub(crate) fn with_versions<E: From<Error>>(
         }
 
         for finding in versions.take_findings() {
-            count.du.damaged += u64::from(finding.is_damage());
+            count.du.corrupt += u64::from(finding.is_corruption());
             visit(DuItem::Finding(&finding))?;
         }
         if let Some(progress) = versions.progress() {
@@ -204,11 +204,11 @@ impl DuCounter {
             self.decided = false;
         }
 
-        let in_log = version.place.table.is_none();
+        let in_wal = version.place.table.is_none();
         // Without a manifest, the sequence numbers tell which version is live.
         if version.dead.is_some_and(|reason| reason != DeadReason::NoManifest) {
             // Bytes past the recovered end of a WAL are already counted in the WAL's overhead.
-            let category = if in_log { ByteUse::LogDead } else { ByteUse::Orphans };
+            let category = if in_wal { ByteUse::WalDead } else { ByteUse::Orphans };
             if version.dead != Some(DeadReason::BehindEnd) {
                 self.du.sums.add(category, version.bytes, 1);
             }
@@ -219,14 +219,14 @@ impl DuCounter {
         self.decided |= !version.detail.is_operand;
         let is_tombstone = matches!(version.kind, ValueKind::Delete | ValueKind::DeleteRange);
         let is_live = is_first && version.is_value();
-        let (table_category, log_category) = if is_tombstone {
-            (ByteUse::Tombstones, ByteUse::LogTombstones)
+        let (table_category, wal_category) = if is_tombstone {
+            (ByteUse::Tombstones, ByteUse::WalTombstones)
         } else if is_live {
-            (ByteUse::Live, ByteUse::LogLive)
+            (ByteUse::Live, ByteUse::WalLive)
         } else {
-            (ByteUse::Shadowed, ByteUse::LogShadowed)
+            (ByteUse::Shadowed, ByteUse::WalShadowed)
         };
-        let category = if in_log { log_category } else { table_category };
+        let category = if in_wal { wal_category } else { table_category };
         self.du.sums.add(category, version.bytes, 1);
 
         if let Some(prefix) = self.prefixes.last_mut() {
@@ -267,7 +267,7 @@ impl DuCounter {
 impl Du {
     /// Counts files that are not broken down further.
     fn add_files(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<()> {
-        self.files = (view.tables.len() + view.logs.len()) as u64;
+        self.files = (view.tables.len() + view.wals.len()) as u64;
         if let Some(manifest) = &view.manifest {
             self.sums.add(ByteUse::Manifest, manifest.size()?, 1);
             self.files += 1;
@@ -276,7 +276,7 @@ impl Du {
         for (name, path) in view.others() {
             let what = match name {
                 FileName::Manifest(_) => ByteUse::History,
-                FileName::OldLog(_) => ByteUse::OldLogs,
+                FileName::OldWal(_) => ByteUse::OldLogs,
                 // An `.ingest.old` file is a second link to an ingested SSTable, so it takes no
                 // extra space while that SSTable is live.
                 FileName::TableAside(number) if is_table_kept(&path) => {
@@ -293,7 +293,7 @@ impl Du {
                 | FileName::CheckpointTemp => ByteUse::Orphans,
                 FileName::Other if live_files::is_dir(vfs, &path) => continue,
                 // The reserve is space that the WAL may need on a full disk.
-                FileName::Other if path.ends_with(RESERVE) => ByteUse::LogUnused,
+                FileName::Other if path.ends_with(RESERVE) => ByteUse::WalUnused,
                 FileName::Other if path.ends_with(SETTINGS) => ByteUse::Names,
                 FileName::Other if path.ends_with(SETTINGS_TEMP) => ByteUse::Orphans,
                 FileName::Other => ByteUse::Unknown,

@@ -109,8 +109,8 @@ impl Finding {
 
     /// Whether data or invariants are broken.
     #[must_use]
-    pub fn is_damage(&self) -> bool {
-        self.severity() == Severity::Damage
+    pub fn is_corruption(&self) -> bool {
+        self.severity() == Severity::Corruption
     }
 
     /// Whether the finding reports a corrected bit flip in another engine's block or record. No
@@ -147,11 +147,11 @@ impl Finding {
     /// Whether the finding is about a cluster member's Raft log. Repair is not advised there,
     /// because a repaired Raft log may lack entries that the member has acknowledged to its peers.
     fn is_in_cluster_log(&self) -> bool {
-        let log = self.store_dir();
-        if log.file_name().is_none_or(|name| name != CLUSTER_LOG) {
+        let wal = self.store_dir();
+        if wal.file_name().is_none_or(|name| name != CLUSTER_LOG) {
             return false;
         }
-        log.parent().is_some_and(|store| OsVfs.exists(&store.join(CURRENT)).unwrap_or(false))
+        wal.parent().is_some_and(|store| OsVfs.exists(&store.join(CURRENT)).unwrap_or(false))
     }
 
     /// Returns the store's directory: the parent of `path` if `path` names a store file, and
@@ -203,7 +203,8 @@ pub enum Severity {
     Notice,
     /// Data or an invariant is broken.
     #[strum(to_string = "corruption")]
-    Damage,
+    #[serde(rename = "damage")]
+    Corruption,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -255,71 +256,71 @@ macro_rules! codes {
 }
 
 codes! {
-    CurrentMissing = "BC001", Damage, Repair, "CURRENT is missing";
-    CurrentDamaged = "BC002", Damage, Repair, "CURRENT is corrupt";
+    CurrentMissing = "BC001", Corruption, Repair, "CURRENT is missing";
+    CurrentCorrupt = "BC002", Corruption, Repair, "CURRENT is corrupt";
 
-    ManifestHeader = "BM001", Damage, Repair, "a manifest's header is corrupt";
-    ManifestFlip = "BM002", Damage, Repair, "one flipped bit in a manifest";
-    ManifestZeros = "BM003", Damage, Repair, "zeros in a manifest";
-    ManifestHole = "BM004", Damage, Repair, "invalid bytes in a manifest";
-    ManifestForeign = "BM005", Damage, Repair, "a manifest holds an edit from another file";
-    ManifestMisplaced = "BM006", Damage, Repair, "a manifest holds a misplaced edit";
-    ManifestCut = "BM007", Damage, Repair, "a manifest is truncated";
-    EditUnreadable = "BM008", Damage, Repair, "an edit cannot be read";
-    EditContradicts = "BM009", Damage, Repair, "an edit contradicts earlier edits";
-    ManifestStranger = "BM010", Damage, Repair, "a manifest belongs to another store";
+    ManifestHeader = "BM001", Corruption, Repair, "a manifest's header is corrupt";
+    ManifestFlip = "BM002", Corruption, Repair, "one flipped bit in a manifest";
+    ManifestZeros = "BM003", Corruption, Repair, "zeros in a manifest";
+    ManifestHole = "BM004", Corruption, Repair, "invalid bytes in a manifest";
+    ManifestForeign = "BM005", Corruption, Repair, "a manifest holds an edit from another file";
+    ManifestMisplaced = "BM006", Corruption, Repair, "a manifest holds a misplaced edit";
+    ManifestCut = "BM007", Corruption, Repair, "a manifest is truncated";
+    EditUnreadable = "BM008", Corruption, Repair, "an edit cannot be read";
+    EditContradicts = "BM009", Corruption, Repair, "an edit contradicts earlier edits";
+    ManifestStranger = "BM010", Corruption, Repair, "a manifest belongs to another store";
     ManifestTorn = "BM011", Notice, Nothing, "the torn tail of a manifest";
-    ManifestMissing = "BM012", Damage, Repair, "the manifest is missing";
-    ManifestEmpty = "BM013", Damage, Repair, "a manifest without an edit";
-    ManifestOlder = "BM014", Damage, Repair, "the manifest is out of date";
+    ManifestMissing = "BM012", Corruption, Repair, "the manifest is missing";
+    ManifestEmpty = "BM013", Corruption, Repair, "a manifest without an edit";
+    ManifestOlder = "BM014", Corruption, Repair, "the manifest is out of date";
 
-    FooterDamaged = "BT001", Damage, Doctor, "an SSTable's footer is corrupt";
-    PropertiesDamaged = "BT002", Damage, Doctor, "an SSTable's properties are corrupt";
-    FilterDamaged = "BT003", Damage, Doctor, "an SSTable's Bloom filter is corrupt";
-    IndexDamaged = "BT004", Damage, Doctor, "an SSTable's index is corrupt";
-    BlockDamaged = "BT005", Damage, Doctor, "a data block is corrupt";
-    BlockMalformed = "BT006", Damage, Repair, "an intact data block has invalid content";
-    KeysDescend = "BT007", Damage, Repair, "keys are out of order";
-    IndexDisagrees = "BT008", Damage, Repair, "the index does not match the data";
-    FilterHides = "BT009", Damage, Repair, "a Bloom filter excludes a key that exists";
-    PropertiesDisagree = "BT010", Damage, Repair, "the properties do not match the data";
-    TableCut = "BT011", Damage, Repair, "an SSTable has the wrong size";
-    TableForeign = "BT012", Damage, Repair, "an SSTable is not the file that the manifest references";
-    TableMissing = "BT013", Damage, Repair, "an SSTable is missing";
-    TableDisagrees = "BT014", Damage, Repair, "an SSTable does not match the manifest";
+    FooterCorrupt = "BT001", Corruption, Doctor, "an SSTable's footer is corrupt";
+    PropertiesCorrupt = "BT002", Corruption, Doctor, "an SSTable's properties are corrupt";
+    FilterCorrupt = "BT003", Corruption, Doctor, "an SSTable's Bloom filter is corrupt";
+    IndexCorrupt = "BT004", Corruption, Doctor, "an SSTable's index is corrupt";
+    BlockCorrupt = "BT005", Corruption, Doctor, "a data block is corrupt";
+    BlockMalformed = "BT006", Corruption, Repair, "an intact data block has invalid content";
+    KeysDescend = "BT007", Corruption, Repair, "keys are out of order";
+    IndexDisagrees = "BT008", Corruption, Repair, "the index does not match the data";
+    FilterHides = "BT009", Corruption, Repair, "a Bloom filter excludes a key that exists";
+    PropertiesDisagree = "BT010", Corruption, Repair, "the properties do not match the data";
+    TableCut = "BT011", Corruption, Repair, "an SSTable has the wrong size";
+    TableForeign = "BT012", Corruption, Repair, "an SSTable is not the file that the manifest references";
+    TableMissing = "BT013", Corruption, Repair, "an SSTable is missing";
+    TableDisagrees = "BT014", Corruption, Repair, "an SSTable does not match the manifest";
     TableUnchecked = "BT015", Notice, Nothing, "an SSTable has no checksums";
 
-    LogHeader = "BW001", Damage, Salvage, "a WAL's header is corrupt";
-    LogFlip = "BW002", Damage, Repair, "one flipped bit in a WAL";
-    LogZeros = "BW003", Damage, Salvage, "zeros in place of a frame in a WAL";
-    LogHole = "BW004", Damage, Salvage, "invalid bytes in a WAL";
-    LogForeign = "BW005", Damage, Salvage, "a WAL holds a frame from another file";
-    LogMisplaced = "BW006", Damage, Salvage, "a WAL holds a misplaced frame";
-    LogCut = "BW007", Damage, Salvage, "a WAL is truncated";
-    RecordUnreadable = "BW008", Damage, Salvage, "an intact frame has an invalid record";
-    RecordOutOfOrder = "BW009", Damage, Salvage, "sequence numbers are not consecutive";
-    LogStranger = "BW010", Damage, Repair, "a WAL is not the file that the manifest references";
-    LogTorn = "BW011", Notice, Nothing, "the torn tail of a WAL";
-    LogGap = "BW012", Notice, Nothing, "a gap left by a salvage";
-    LogMissing = "BW013", Damage, Repair, "a WAL is missing";
-    LogsGap = "BW014", Damage, Repair, "operations are missing between two WALs";
-    OldLogDamaged = "BW015", Notice, Nothing, "a retained WAL is corrupt";
+    WalHeader = "BW001", Corruption, Salvage, "a WAL's header is corrupt";
+    WalFlip = "BW002", Corruption, Repair, "one flipped bit in a WAL";
+    WalZeros = "BW003", Corruption, Salvage, "zeros in place of a frame in a WAL";
+    WalHole = "BW004", Corruption, Salvage, "invalid bytes in a WAL";
+    WalForeign = "BW005", Corruption, Salvage, "a WAL holds a frame from another file";
+    WalMisplaced = "BW006", Corruption, Salvage, "a WAL holds a misplaced frame";
+    WalCut = "BW007", Corruption, Salvage, "a WAL is truncated";
+    RecordUnreadable = "BW008", Corruption, Salvage, "an intact frame has an invalid record";
+    RecordOutOfOrder = "BW009", Corruption, Salvage, "sequence numbers are not consecutive";
+    WalStranger = "BW010", Corruption, Repair, "a WAL is not the file that the manifest references";
+    WalTorn = "BW011", Notice, Nothing, "the torn tail of a WAL";
+    WalGap = "BW012", Notice, Nothing, "a gap left by a salvage";
+    WalMissing = "BW013", Corruption, Repair, "a WAL is missing";
+    WalsGap = "BW014", Corruption, Repair, "operations are missing between two WALs";
+    OldWalCorrupt = "BW015", Notice, Nothing, "a retained WAL is corrupt";
     SeqnosSkipped = "BW016", Notice, Nothing, "sequence numbers are skipped before a RocksDB WAL";
-    LogUnread = "BW017", Notice, Nothing, "another engine's WAL was not read";
+    WalUnread = "BW017", Notice, Nothing, "another engine's WAL was not read";
 
-    TablesOverlap = "BS001", Damage, Repair, "two SSTables in a level overlap";
-    SeqnoBeyond = "BS002", Damage, Repair, "sequence numbers exceed the manifest's last sequence number";
-    LevelsInverted = "BS003", Damage, Repair, "an older version of a key hides a newer one";
-    FileOfAnotherStore = "BS004", Damage, Repair, "a file belongs to another store";
-    FileNumberReused = "BS005", Damage, Repair, "a file has a number that is not assigned yet";
+    TablesOverlap = "BS001", Corruption, Repair, "two SSTables in a level overlap";
+    SeqnoBeyond = "BS002", Corruption, Repair, "sequence numbers exceed the manifest's last sequence number";
+    LevelsInverted = "BS003", Corruption, Repair, "an older version of a key hides a newer one";
+    FileOfAnotherStore = "BS004", Corruption, Repair, "a file belongs to another store";
+    FileNumberReused = "BS005", Corruption, Repair, "a file has a number that is not assigned yet";
     Orphan = "BS006", Notice, Nothing, "a file that the manifest does not reference";
     UnknownFile = "BS007", Notice, Nothing, "a file that does not belong to BeachDB";
     Leftover = "BS008", Notice, Nothing, "a temporary file was left over";
-    Unexplained = "BS009", Damage, Check, "unexplained bytes";
+    Unexplained = "BS009", Corruption, Check, "unexplained bytes";
     Moved = "BS010", Notice, Check, "the store changed while it was read";
     Uncertain = "BS011", Notice, Nothing, "only the store's own application can determine the live data";
-    BlobDamaged = "BS012", Damage, Nothing, "a value in a blob file is corrupt or missing";
-    SettingsDamaged = "BS013", Damage, Nothing, "the saved settings are corrupt";
+    BlobCorrupt = "BS012", Corruption, Nothing, "a value in a blob file is corrupt or missing";
+    SettingsCorrupt = "BS013", Corruption, Nothing, "the saved settings are corrupt";
 }
 
 const FINDINGS: &str = include_str!("../../docs/reference/error-codes.md");
@@ -340,7 +341,7 @@ impl Code {
         let own = FINDINGS.find(&format!("\n### {self} "));
         let family = own.and_then(|own| FINDINGS[..own].rfind("\n## "));
         let repairing = match self.severity() {
-            Severity::Damage => FINDINGS.find("\n## Repairing\n"),
+            Severity::Corruption => FINDINGS.find("\n## Repairing\n"),
             Severity::Notice => None,
         };
         let sections = [own, family, repairing].into_iter().flatten().map(text_under_heading);
@@ -429,7 +430,7 @@ mod tests {
             }
             assert_eq!(code.page().matches("**Do:**").count(), 1, "{code}");
         }
-        assert!(!Code::LogTorn.page().contains("beach --db DIR repair"));
+        assert!(!Code::WalTorn.page().contains("beach --db DIR repair"));
     }
 
     /// Tests one code for each kind of next step.
@@ -437,10 +438,10 @@ mod tests {
     fn the_next_step_names_the_file_or_its_store() {
         let step = |code, path: &str| Finding::new(code, path, "x").next_step();
         let is = |step: Option<String>, text: &str| assert_eq!(step.as_deref(), Some(text));
-        is(step(Code::BlockDamaged, "db/000007.sst"), "beach-sstDump doctor db/000007.sst");
+        is(step(Code::BlockCorrupt, "db/000007.sst"), "beach-sstDump doctor db/000007.sst");
         is(step(Code::CurrentMissing, "db/CURRENT"), "beach --db db repair");
         is(step(Code::CurrentMissing, "CURRENT"), "beach --db . repair");
         is(step(Code::TablesOverlap, "some/db"), "beach --db some/db repair");
-        assert_eq!(step(Code::LogTorn, "db/000002.wal"), None);
+        assert_eq!(step(Code::WalTorn, "db/000002.wal"), None);
     }
 }

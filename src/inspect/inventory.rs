@@ -2,7 +2,7 @@
 //!
 //! Open files stay readable after a writer removes them, so the data read through a view cannot
 //! change. The exception is an SSTable beyond the process's budget of open files, which is reopened
-//! for each read. [`log_history`](super::log_history) adds the retained files.
+//! for each read. [`wal_history`](super::wal_history) adds the retained files.
 //!
 //! A file that is gone is reported as missing only if a fresh read of the manifest still references
 //! it. Otherwise the view is outdated and is taken again.
@@ -40,7 +40,7 @@ pub struct StoreView {
     /// How much of the manifest was synced, according to the WALs.
     pub manifest_expect: FileExpectation,
     /// The WALs, oldest first.
-    pub logs: Vec<StoreLog>,
+    pub wals: Vec<StoreWal>,
     /// The SSTables in tree order, which is the order in which a read searches them.
     pub tables: Vec<StoreTable>,
     /// Problems in CURRENT and the manifest, and missing files.
@@ -49,7 +49,7 @@ pub struct StoreView {
 
 /// A WAL of a store.
 #[derive(Clone, Debug)]
-pub struct StoreLog {
+pub struct StoreWal {
     /// The number in its name.
     pub number: FileNumber,
     /// The file.
@@ -158,7 +158,7 @@ impl StoreView {
         let attempt = || {
             let names = live_files::list(vfs, dir)?;
             let live = live_files::live(vfs, dir)?;
-            if live.findings.iter().any(Finding::is_damage) {
+            if live.findings.iter().any(Finding::is_corruption) {
                 live_files::expect_created(vfs, dir)?;
             }
             StoreView::open(vfs, dir, names, live)
@@ -177,26 +177,26 @@ impl StoreView {
         live: LiveFiles,
     ) -> Result<(StoreView, Vec<Finding>)> {
         let OpenedManifest { file: manifest, mut missing } = live.open_manifest(vfs)?;
-        let LiveFiles { manifest_expect, logs, tables, state, findings, .. } = live;
+        let LiveFiles { manifest_expect, wals, tables, state, findings, .. } = live;
         let mut view = StoreView {
             dir: dir.to_owned(),
             names,
             state: None,
             manifest,
             manifest_expect,
-            logs: Vec::new(),
+            wals: Vec::new(),
             tables: Vec::new(),
             findings,
         };
 
         let what = "the file is missing, but the manifest references it";
-        for (path, expect) in logs {
+        for (path, expect) in wals {
             match open_if_exists(vfs, &path)? {
                 Some(file) => {
                     let number = number_of(&path);
-                    view.logs.push(StoreLog { number, file, expect, is_live: true });
+                    view.wals.push(StoreWal { number, file, expect, is_live: true });
                 }
-                None => missing.push(Finding::new(Code::LogMissing, path, what)),
+                None => missing.push(Finding::new(Code::WalMissing, path, what)),
             }
         }
 
@@ -273,9 +273,9 @@ impl StoreView {
     /// it, such as how much of it was synced.
     pub(super) fn files(&self) -> BTreeMap<&Path, (&Arc<dyn File>, FileExpectation)> {
         let tables = self.tables.iter().map(|table| (&table.file, FileExpectation::default()));
-        let logs = self.logs.iter().map(|log| (&log.file, log.expect));
+        let wals = self.wals.iter().map(|wal| (&wal.file, wal.expect));
         let manifest = self.manifest.iter().map(|file| (file, self.manifest_expect));
-        let files = tables.chain(logs).chain(manifest);
+        let files = tables.chain(wals).chain(manifest);
         files.map(|(file, expect)| (file.path(), (file, expect))).collect()
     }
 
@@ -289,11 +289,11 @@ impl StoreView {
     /// Returns this store's WALs that have records but that the manifest never referenced. Such a
     /// WAL shows that the manifest is out of date. A WAL with a corrupt header is assumed to belong
     /// to this store.
-    pub(super) fn unnamed_logs(&self, vfs: &dyn Vfs) -> Result<Vec<Arc<dyn File>>> {
+    pub(super) fn unnamed_wals(&self, vfs: &dyn Vfs) -> Result<Vec<Arc<dyn File>>> {
         let Some(state) = &self.state else { return Ok(Vec::new()) };
         let mut found = Vec::new();
         let mut others = self.others();
-        others.retain(|(it, _)| matches!(it, FileName::Log(it) if *it > state.logs_dropped_upto));
+        others.retain(|(it, _)| matches!(it, FileName::Log(it) if *it > state.wals_dropped_upto));
         for (_, path) in others {
             let Some(file) = open_if_exists(vfs, &path)? else { continue };
             let header = frames::read_header(&*file, FileKind::Wal, &FileExpectation::default());

@@ -104,7 +104,7 @@ impl<'v, E> RegionWriter<'v, E> {
     }
 
     /// Marks the next `size` bytes as unexplained, with the reason.
-    pub(super) fn damaged(&mut self, size: u64, reason: &str) -> Result<(), E> {
+    pub(super) fn corrupt(&mut self, size: u64, reason: &str) -> Result<(), E> {
         self.put(size, Purpose::Unexplained, "corrupt", reason)
     }
 
@@ -119,7 +119,7 @@ impl<'v, E> RegionWriter<'v, E> {
         while !cursor.is_empty() {
             let start = cursor.position();
             let Some((tag, content)) = cursor.field() else {
-                return self.damaged((bytes.len() - start) as u64, "not a field");
+                return self.corrupt((bytes.len() - start) as u64, "not a field");
             };
             let (name, value) = describe(tag, content);
             let head = cursor.position() - start - content.len();

@@ -39,9 +39,9 @@ mod history;
 mod inventory;
 mod later_backups;
 mod lenient;
-mod logs;
 mod lost_ranges;
 mod survey;
+mod wals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -187,7 +187,7 @@ struct BuildPlan {
     lost: Vec<lost_ranges::LostRange>,
     /// The view in which to search for the lost keys.
     view: Option<super::inventory::StoreView>,
-    logs: Vec<logs::LogPart>,
+    wals: Vec<wals::WalPart>,
     /// All operations up to this sequence number are in SSTables.
     in_tables: SeqNo,
     /// The first unused file number.
@@ -217,7 +217,7 @@ impl RepairPlan {
     /// Whether the store has any corruption.
     #[must_use]
     pub fn is_needed(&self) -> bool {
-        self.findings.iter().any(Finding::is_damage)
+        self.findings.iter().any(Finding::is_corruption)
     }
 
     /// Whether the new store may have deleted keys or outdated values that no report can list,
@@ -269,8 +269,8 @@ pub(crate) fn plan_with_backups(
 
     // Rebuild CURRENT and the manifests if they are corrupt. Apart from SETTINGS, they are the only
     // store files without an extension.
-    let damaged = inventory.view.findings.iter().filter(|found| found.is_damage());
-    let paths = damaged.map(|found| &found.path).filter(|path| *path != dir);
+    let corrupt = inventory.view.findings.iter().filter(|found| found.is_corruption());
+    let paths = corrupt.map(|found| &found.path).filter(|path| *path != dir);
     for path in paths.filter(|path| path.extension().is_none()).collect::<BTreeSet<_>>() {
         if path.ends_with(crate::format::filename::SETTINGS) {
             plan.step(RepairAction::LeaveOut, path, None, "the new store has the default settings");
@@ -282,7 +282,7 @@ pub(crate) fn plan_with_backups(
 
     plan.tables(&inventory, backups, progress)?;
     let has_state = inventory.has_state();
-    let last_seqno = plan.logs(inventory.logs, has_state, progress)?;
+    let last_seqno = plan.wals(inventory.wals, has_state, progress)?;
     for path in inventory.strays {
         plan.step(RepairAction::LeaveOut, &path, None, "it is not a live file");
     }
@@ -326,7 +326,7 @@ impl RepairPlan {
         let options = CheckOptions { threads: 1, known: &verified, progress: None };
         let live_files = view.files();
         let mut add = |found: Finding| -> Result<()> {
-            if found.is_damage() {
+            if found.is_corruption() {
                 if live_files.contains_key(&*found.path) {
                     let what = "it contradicts the other files, so its contents may be incomplete";
                     self.losses.push(Loss::unknown(&found.path, what));
@@ -339,7 +339,7 @@ impl RepairPlan {
 
         if !self.is_needed() {
             self.losses.clear();
-            self.build_plan.logs.retain(|part| !part.follows_torn_wal);
+            self.build_plan.wals.retain(|part| !part.follows_torn_wal);
         }
         Ok(())
     }
@@ -464,24 +464,24 @@ impl RepairPlan {
     }
 
     /// Surveys the WALs, and returns the last sequence number in any readable file.
-    fn logs(
+    fn wals(
         &mut self,
-        mut parts: Vec<logs::LogPart>,
+        mut parts: Vec<wals::WalPart>,
         has_state: bool,
         progress: &mut dyn FnMut(&Path),
     ) -> Result<SeqNo> {
         for part in &mut parts {
-            self.findings.extend(logs::correct_flips(&mut part.log)?);
+            self.findings.extend(wals::correct_flips(&mut part.wal)?);
         }
-        logs::resolve_overlaps(&mut parts)?;
+        wals::resolve_overlaps(&mut parts)?;
 
         // Without a manifest, the last flushed sequence number is unknown: a compaction may have
         // dropped that operation.
         let mut expected = has_state.then(|| self.build_plan.in_tables.plus(1));
         let mut truncation = None;
         for part in parts {
-            progress(part.log.file.path());
-            let survey = logs::survey(&part, self.build_plan.in_tables, expected)?;
+            progress(part.wal.file.path());
+            let survey = wals::survey(&part, self.build_plan.in_tables, expected)?;
             if survey.first.is_some() {
                 // Operations missing before this WAL are reported as a separate loss.
                 truncation = None;
@@ -503,8 +503,8 @@ impl RepairPlan {
                     format!("{ops} operation{}", if ops == 1 { "" } else { "s" }),
                 ),
             };
-            self.step(action, part.log.file.path(), level, why);
-            self.build_plan.logs.push(part);
+            self.step(action, part.wal.file.path(), level, why);
+            self.build_plan.wals.push(part);
         }
         self.losses.extend(truncation);
 

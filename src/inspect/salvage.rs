@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::frames::{FileExpectation, FileHeader};
 use super::live_files::number_of;
-use super::wal::{LogFrame, LogItem, LogRecord, LogTotals, read_log};
+use super::wal::{WalFrame, WalItem, WalRecord, WalTotals, read_wal};
 use crate::error::{Error, Result};
 use crate::format::BASE_VERSION;
 use crate::format::frame::{self, BatchPayload, ClosePayload, EndPayload, FrameKind, GapPayload};
@@ -28,7 +28,7 @@ const BUFFER_SIZE: usize = 1 << 20;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Salvaged {
     /// The totals from reading the corrupt WAL.
-    pub found: LogTotals,
+    pub found: WalTotals,
     /// Frames kept.
     pub frames: u64,
     /// Batches kept.
@@ -61,22 +61,22 @@ impl Salvaged {
 /// A WAL that is merely truncated, or has a torn tail, loses nothing.
 ///
 /// # Errors
-/// As [`read_log`]; errors of the new file; [`Error::InvalidArgument`] when `good` exists.
+/// As [`read_wal`]; errors of the new file; [`Error::InvalidArgument`] when `good` exists.
 pub fn salvage<E: From<Error>>(
     bad: &dyn File,
     expect: &FileExpectation,
     good: Option<(&dyn Vfs, &Path)>,
-    visit: &mut dyn FnMut(&LogItem<'_>) -> Result<(), E>,
+    visit: &mut dyn FnMut(&WalItem<'_>) -> Result<(), E>,
 ) -> Result<Salvaged, E> {
     let mut save = |good: Option<&Arc<dyn File>>| {
         let mut salvage = Salvage {
             bad,
-            out: NewLog { file: good.cloned(), id: FileId(0), buffer: Vec::new(), written: 0 },
+            out: NewWal { file: good.cloned(), id: FileId(0), buffer: Vec::new(), written: 0 },
             pending: None,
             last: expect.first_seqno.map(|first| SeqNo(first.0.saturating_sub(1))),
             salvaged: Salvaged::default(),
         };
-        let found = read_log(bad, expect, &mut |item| {
+        let found = read_wal(bad, expect, &mut |item| {
             salvage.add_item(&item)?;
             visit(&item)
         })?;
@@ -153,12 +153,12 @@ fn publish(vfs: &dyn Vfs, file: &dyn File, temp: &Path, path: &Path) -> Result<(
 struct Omitted {
     gap: GapPayload,
     /// Whether the region is corruption, as opposed to the result of a crash.
-    is_damage: bool,
+    is_corruption: bool,
 }
 
 struct Salvage<'f> {
     bad: &'f dyn File,
-    out: NewLog,
+    out: NewWal,
     /// The region omitted since the last kept frame.
     pending: Option<Omitted>,
     last: Option<SeqNo>,
@@ -166,12 +166,12 @@ struct Salvage<'f> {
 }
 
 impl Salvage<'_> {
-    fn add_item(&mut self, item: &LogItem<'_>) -> Result<()> {
+    fn add_item(&mut self, item: &WalItem<'_>) -> Result<()> {
         match item {
-            LogItem::Header(header) => self.header(header),
-            LogItem::Hole(hole) => self.leave_out(hole.offset, hole.size, hole.is_damage()),
-            LogItem::Frame(frame) => self.frame(frame)?,
-            LogItem::Unused { .. } => {}
+            WalItem::Header(header) => self.header(header),
+            WalItem::Hole(hole) => self.leave_out(hole.offset, hole.size, hole.is_corruption()),
+            WalItem::Frame(frame) => self.frame(frame)?,
+            WalItem::Unused { .. } => {}
         }
         Ok(())
     }
@@ -190,19 +190,19 @@ impl Salvage<'_> {
         self.out.buffer.extend_from_slice(&header.encode());
     }
 
-    fn leave_out(&mut self, offset: u64, size: u64, is_damage: bool) {
-        let empty = Omitted { gap: GapPayload { offset, size: 0 }, is_damage: false };
+    fn leave_out(&mut self, offset: u64, size: u64, is_corruption: bool) {
+        let empty = Omitted { gap: GapPayload { offset, size: 0 }, is_corruption: false };
         let omitted = self.pending.get_or_insert(empty);
         omitted.gap.size = offset + size - omitted.gap.offset;
-        omitted.is_damage |= is_damage;
+        omitted.is_corruption |= is_corruption;
     }
 
-    fn frame(&mut self, frame: &LogFrame<'_>) -> Result<()> {
+    fn frame(&mut self, frame: &WalFrame<'_>) -> Result<()> {
         match frame.content {
-            LogRecord::Nonsense => {
+            WalRecord::Nonsense => {
                 self.leave_out(frame.offset, frame.size, /* is_damage */ true)
             }
-            LogRecord::Batch(payload, count) => {
+            WalRecord::Batch(payload, count) => {
                 let expected = self.last.map_or(payload.first, |last| last.plus(1));
                 if payload.first < expected {
                     self.leave_out(frame.offset, frame.size, /* is_damage */ true);
@@ -218,22 +218,22 @@ impl Salvage<'_> {
                 let first = BatchPayload::encode_first(payload.first);
                 self.keep(FrameKind::Batch, &[&first, payload.batch])?;
             }
-            LogRecord::Mark(mark) => self.keep(FrameKind::Mark, &[&mark.encode()])?,
-            LogRecord::Time(time) => self.keep(FrameKind::Time, &[&time.encode()])?,
-            LogRecord::Close(close) => {
+            WalRecord::Mark(mark) => self.keep(FrameKind::Mark, &[&mark.encode()])?,
+            WalRecord::Time(time) => self.keep(FrameKind::Time, &[&time.encode()])?,
+            WalRecord::Close(close) => {
                 // Each close frame stores the offset of the WAL's first close frame. Convert that
                 // offset to the corresponding offset in the new file.
-                let back = frame.offset - close.log_end;
+                let back = frame.offset - close.wal_end;
                 self.write_gap()?;
-                let log_end = self.out.offset().saturating_sub(back);
-                self.keep(FrameKind::Close, &[&ClosePayload { log_end, ..close }.encode()])?;
+                let wal_end = self.out.offset().saturating_sub(back);
+                self.keep(FrameKind::Close, &[&ClosePayload { wal_end, ..close }.encode()])?;
             }
-            LogRecord::End(_) => {
+            WalRecord::End(_) => {
                 self.write_gap()?;
-                let log_end = self.out.offset();
-                self.keep(FrameKind::End, &[&EndPayload { log_end }.encode()])?;
+                let wal_end = self.out.offset();
+                self.keep(FrameKind::End, &[&EndPayload { wal_end }.encode()])?;
             }
-            LogRecord::Gap(gap) => {
+            WalRecord::Gap(gap) => {
                 self.salvaged.gaps += 1;
                 self.keep(FrameKind::Gap, &[&gap.encode()])?;
             }
@@ -255,9 +255,9 @@ impl Salvage<'_> {
         self.out.frame(FrameKind::Gap, &[&gap.encode()])
     }
 
-    fn end(mut self, found: LogTotals) -> Result<Salvaged> {
+    fn end(mut self, found: WalTotals) -> Result<Salvaged> {
         match self.pending {
-            Some(Omitted { gap, is_damage: false }) => self.salvaged.torn_bytes = gap.size,
+            Some(Omitted { gap, is_corruption: false }) => self.salvaged.torn_bytes = gap.size,
             _ => self.write_gap()?,
         }
         self.out.flush()?;
@@ -266,14 +266,14 @@ impl Salvage<'_> {
 }
 
 /// The WAL being written. In a dry run there is no file, and only offsets are tracked.
-struct NewLog {
+struct NewWal {
     file: Option<Arc<dyn File>>,
     id: FileId,
     buffer: Vec<u8>,
     written: u64,
 }
 
-impl NewLog {
+impl NewWal {
     fn offset(&self) -> u64 {
         self.written + self.buffer.len() as u64
     }

@@ -59,7 +59,7 @@ pub enum TableItem<'a> {
     /// An entry of the most recently reported data block.
     Entry(EntryReport<'a>),
     /// A part that cannot be read, or that contradicts another.
-    Damage(Finding),
+    Corruption(Finding),
 }
 
 impl TableItem<'_> {
@@ -67,9 +67,9 @@ impl TableItem<'_> {
     #[must_use]
     pub fn finding(&self) -> Option<&Finding> {
         match self {
-            TableItem::Footer(report) => report.damage.as_ref(),
-            TableItem::Block(report) => report.damage.as_ref(),
-            TableItem::Damage(finding) => Some(finding),
+            TableItem::Footer(report) => report.corruption.as_ref(),
+            TableItem::Block(report) => report.corruption.as_ref(),
+            TableItem::Corruption(finding) => Some(finding),
             _ => None,
         }
     }
@@ -90,7 +90,7 @@ pub struct BlockReport {
     /// Its first and last key, if it is readable.
     pub bounds: Option<(InternalKey, InternalKey)>,
     /// The problem with the block, if any.
-    pub damage: Option<Finding>,
+    pub corruption: Option<Finding>,
 }
 
 /// An entry.
@@ -130,7 +130,7 @@ pub struct TableTotals {
     /// The first and the last key, if all data blocks could be read.
     pub bounds: Option<(InternalKey, InternalKey)>,
     /// The number of corrupt parts.
-    pub damaged: u64,
+    pub corrupt: u64,
 }
 
 /// The callback that [`read_table`] calls with each part.

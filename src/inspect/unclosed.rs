@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::live_files;
-use super::wal::{LogItem, LogRecord, read_log};
+use super::wal::{WalItem, WalRecord, read_wal};
 use crate::error::{Error, Result};
 use crate::format::header::HEADER_SIZE;
 use crate::record::{ScanItem, Scanner};
@@ -13,7 +13,7 @@ use crate::vfs::{Access, Vfs};
 
 /// The end of a WAL, as far as its parts have been read.
 #[derive(Debug, Default)]
-pub(crate) struct LogEnd {
+pub(crate) struct WalEnd {
     pub(crate) path: PathBuf,
     id: Option<FileId>,
     /// The offset after the last frame that recovery reads.
@@ -33,12 +33,12 @@ pub(crate) enum Writer {
     Unknown,
 }
 
-impl LogEnd {
+impl WalEnd {
     /// Reads the newest WAL of a store.
-    pub(crate) fn of_store(dir: &Path) -> Result<LogEnd> {
-        let mut end = LogEnd::default();
-        if let Some((path, expect)) = live_files::live(&OsVfs, dir)?.logs.last() {
-            read_log::<Error>(&*OsVfs.open(path, Access::Read)?, expect, &mut |item| {
+    pub(crate) fn of_store(dir: &Path) -> Result<WalEnd> {
+        let mut end = WalEnd::default();
+        if let Some((path, expect)) = live_files::live(&OsVfs, dir)?.wals.last() {
+            read_wal::<Error>(&*OsVfs.open(path, Access::Read)?, expect, &mut |item| {
                 end.add(&item);
                 Ok(())
             })?;
@@ -47,21 +47,21 @@ impl LogEnd {
     }
 
     /// Takes the next part into account. A header begins another WAL.
-    pub(crate) fn add(&mut self, item: &LogItem<'_>) {
+    pub(crate) fn add(&mut self, item: &WalItem<'_>) {
         match item {
-            LogItem::Header(header) => {
+            WalItem::Header(header) => {
                 let path = header.path.clone();
                 *self =
-                    LogEnd { path, id: header.id, offset: HEADER_SIZE as u64, ..LogEnd::default() };
+                    WalEnd { path, id: header.id, offset: HEADER_SIZE as u64, ..WalEnd::default() };
             }
-            LogItem::Frame(frame) if !self.is_torn => {
-                let is_close = matches!(frame.content, LogRecord::Close(_));
+            WalItem::Frame(frame) if !self.is_torn => {
+                let is_close = matches!(frame.content, WalRecord::Close(_));
                 self.close_count = if is_close { self.close_count + 1 } else { 0 };
-                self.has_end_frame = matches!(frame.content, LogRecord::End(_));
+                self.has_end_frame = matches!(frame.content, WalRecord::End(_));
                 self.offset = frame.offset + frame.size;
             }
-            LogItem::Hole(_) => self.is_torn = true,
-            LogItem::Frame(_) | LogItem::Unused { .. } => {}
+            WalItem::Hole(_) => self.is_torn = true,
+            WalItem::Frame(_) | WalItem::Unused { .. } => {}
         }
     }
 
@@ -76,7 +76,7 @@ impl LogEnd {
 
         let writer = lock_holder(dir);
         let live = live_files::live(&OsVfs, dir)?;
-        if live.logs.last().is_none_or(|(_, newest)| newest.id != Some(id)) {
+        if live.wals.last().is_none_or(|(_, newest)| newest.id != Some(id)) {
             return Ok(None);
         }
 

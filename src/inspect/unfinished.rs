@@ -10,7 +10,7 @@ use super::manifest::history::predecessors;
 use crate::error::Result;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
-use crate::record::{self, none_if_damaged};
+use crate::record::{self, none_if_corrupt};
 use crate::types::FileNumber;
 use crate::vfs::{File, Vfs};
 
@@ -48,7 +48,7 @@ pub(crate) fn has_lock_file(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
 fn lacks_its_start(file: &dyn File) -> Result<bool> {
     match name_of(file.path()) {
         FileName::Log(_) => {
-            let header = none_if_damaged(record::read_header(file, FileKind::Wal))?;
+            let header = none_if_corrupt(record::read_header(file, FileKind::Wal))?;
             Ok(header.is_none() && record::is_blank(file)?)
         }
         FileName::Manifest(_) => Ok(live_files::read_first_edit(file, |_| Some(()))?.is_none()),

@@ -15,18 +15,18 @@ use crate::format::frame::{BatchPayload, FrameKind, GapPayload};
 use crate::format::header::{FileKind, HEADER_SIZE};
 
 use crate::format::timeline::Period;
-use crate::record::{LogEnding, ScanItem, Scanner};
+use crate::record::{ScanItem, Scanner, WalEnding};
 use crate::types::{FileId, SeqNo};
 use crate::vfs::File;
 
-pub use crate::format::frame::LogRecord;
+pub use crate::format::frame::WalRecord;
 
 /// A part of a WAL.
-pub type LogItem<'a> = FilePart<'a, LogFrame<'a>>;
+pub type WalItem<'a> = FilePart<'a, WalFrame<'a>>;
 
 /// A frame of a WAL.
 #[derive(Debug)]
-pub struct LogFrame<'a> {
+pub struct WalFrame<'a> {
     /// The frame's offset.
     pub offset: u64,
     /// Its size in bytes.
@@ -37,7 +37,7 @@ pub struct LogFrame<'a> {
     /// not record one.
     pub synced_upto: u64,
     /// Its content.
-    pub content: LogRecord<'a>,
+    pub content: WalRecord<'a>,
     /// For a batch: when it was written, if a preceding time frame records that.
     pub written: Option<Period>,
     /// For a gap frame: the sequence numbers of the last operation before the gap and of the first
@@ -47,7 +47,7 @@ pub struct LogFrame<'a> {
     pub finding: Option<Finding>,
 }
 
-impl FrameReport for LogFrame<'_> {
+impl FrameReport for WalFrame<'_> {
     fn extent(&self) -> (u64, u64) {
         (self.offset, self.size)
     }
@@ -57,11 +57,11 @@ impl FrameReport for LogFrame<'_> {
     }
 }
 
-impl LogFrame<'_> {
+impl WalFrame<'_> {
     /// Returns the finding about the frame's content, if it is corruption.
     #[must_use]
-    pub fn damage(&self) -> Option<&Finding> {
-        self.finding.as_ref().filter(|finding| finding.is_damage())
+    pub fn corruption(&self) -> Option<&Finding> {
+        self.finding.as_ref().filter(|finding| finding.is_corruption())
     }
 
     /// The number of operations missing in a gap, if the sequence numbers on both sides are known.
@@ -74,7 +74,7 @@ impl LogFrame<'_> {
 
 /// The result of reading a WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct LogTotals {
+pub struct WalTotals {
     /// The number of intact frames.
     pub frames: u64,
     /// The number of batch frames.
@@ -88,7 +88,8 @@ pub struct LogTotals {
     /// The number of gap frames. A gap frame marks a place where a salvage omitted data.
     pub gaps: u64,
     /// The number of corrupt regions, frames and headers.
-    pub damaged: u64,
+    #[serde(rename = "damaged")]
+    pub corrupt: u64,
     /// The sequence number of the first operation found.
     #[serde(skip)]
     pub first_seqno: Option<SeqNo>,
@@ -103,14 +104,14 @@ pub struct LogTotals {
     pub is_ended: bool,
     /// The frames before the first unreadable region.
     #[serde(skip)]
-    pub prefix: LogPrefix,
+    pub prefix: WalPrefix,
 }
 
-impl LogTotals {
+impl WalTotals {
     /// Returns how the WAL ends. `expect` must be the same value that was used to read the WAL.
-    pub(crate) fn ending(&self, expect: &FileExpectation) -> LogEnding {
-        let LogPrefix { end: valid_end, is_ended, is_broken, .. } = self.prefix;
-        LogEnding {
+    pub(crate) fn ending(&self, expect: &FileExpectation) -> WalEnding {
+        let WalPrefix { end: valid_end, is_ended, is_broken, .. } = self.prefix;
+        WalEnding {
             recorded_end: expect.end,
             valid_end,
             is_ended,
@@ -122,7 +123,7 @@ impl LogTotals {
 
 /// The frames of a WAL before its first unreadable region.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogPrefix {
+pub struct WalPrefix {
     /// The offset after the last of these frames.
     pub end: u64,
     /// The first and last sequence numbers of the batches in the prefix, followed by the (offset,
@@ -134,14 +135,14 @@ pub struct LogPrefix {
     pub is_broken: bool,
 }
 
-impl LogPrefix {
-    fn add(&mut self, offset: u64, size: u64, content: &LogRecord<'_>) {
+impl WalPrefix {
+    fn add(&mut self, offset: u64, size: u64, content: &WalRecord<'_>) {
         if self.is_broken {
             return;
         }
         self.end = offset + size;
-        self.is_ended = matches!(content, LogRecord::End(_));
-        if let LogRecord::Batch(BatchPayload { first, .. }, count) = *content {
+        self.is_ended = matches!(content, WalRecord::End(_));
+        if let WalRecord::Batch(BatchPayload { first, .. }, count) = *content {
             let last = SeqNo((first.0 + count).saturating_sub(1));
             let (first, _, place) = self.seqnos.unwrap_or((first, last, (offset, size)));
             self.seqnos = Some((first, last, place));
@@ -150,12 +151,12 @@ impl LogPrefix {
 }
 
 /// Reads a WAL, calling `visit` with each part of it.
-pub fn read_log<E: From<Error>>(
+pub fn read_wal<E: From<Error>>(
     file: &dyn File,
     expect: &FileExpectation,
-    visit: &mut dyn FnMut(LogItem<'_>) -> Result<(), E>,
-) -> Result<LogTotals, E> {
-    let mut reader = LogReader::begin(file, expect);
+    visit: &mut dyn FnMut(WalItem<'_>) -> Result<(), E>,
+) -> Result<WalTotals, E> {
+    let mut reader = WalReader::begin(file, expect);
     frames::walk(file, FileKind::Wal, expect, &mut |part| {
         let item = reader.decode(part)?;
         visit(item)
@@ -164,7 +165,7 @@ pub fn read_log<E: From<Error>>(
 }
 
 #[derive(Debug)]
-pub(super) struct LogReader<'f> {
+pub(super) struct WalReader<'f> {
     path: PathBuf,
     /// The last sequence number so far. The next operation should have the number after it.
     last_seqno: Option<SeqNo>,
@@ -174,19 +175,19 @@ pub(super) struct LogReader<'f> {
     /// timestamps). `None` if a newer time frame may have been lost.
     written: Option<Period>,
     ahead: BatchSearch<'f>,
-    pub(super) totals: LogTotals,
+    pub(super) totals: WalTotals,
 }
 
-impl<'f> LogReader<'f> {
-    pub(super) fn begin(file: &'f dyn File, expect: &FileExpectation) -> LogReader<'f> {
+impl<'f> WalReader<'f> {
+    pub(super) fn begin(file: &'f dyn File, expect: &FileExpectation) -> WalReader<'f> {
         let before = |first: SeqNo| SeqNo(first.0.saturating_sub(1));
-        LogReader {
+        WalReader {
             path: file.path().to_owned(),
             last_seqno: expect.first_seqno.map(before),
             broken: false,
             written: None,
             ahead: BatchSearch { file, end: expect.end, id: None, scanner: None, found: None },
-            totals: LogTotals::default(),
+            totals: WalTotals::default(),
         }
     }
 
@@ -196,36 +197,36 @@ impl<'f> LogReader<'f> {
         self.ahead.found = None;
     }
 
-    pub(super) fn decode<'a>(&mut self, part: RawPart<'a>) -> Result<LogItem<'a>> {
+    pub(super) fn decode<'a>(&mut self, part: RawPart<'a>) -> Result<WalItem<'a>> {
         let item = match part {
             RawPart::Header(header) => {
                 self.ahead.id = header.id;
                 self.totals.prefix.end = HEADER_SIZE as u64;
-                LogItem::Header(header)
+                WalItem::Header(header)
             }
             RawPart::Frame(RawFrame { offset, size, kind, synced_upto, payload }) => {
-                let (content, damage) = match LogRecord::decode(kind, offset, payload) {
+                let (content, corruption) = match WalRecord::decode(kind, offset, payload) {
                     Ok(content) => (
                         content,
                         self.check_sequence(&content).map(|why| (Code::RecordOutOfOrder, why)),
                     ),
-                    Err(reason) => (LogRecord::Nonsense, Some((Code::RecordUnreadable, reason))),
+                    Err(reason) => (WalRecord::Nonsense, Some((Code::RecordUnreadable, reason))),
                 };
 
                 self.totals.frames += 1;
                 self.totals.promised = self.totals.promised.max(synced_upto);
                 self.totals.prefix.add(offset, size, &content);
-                self.totals.is_ended = matches!(content, LogRecord::End(_));
+                self.totals.is_ended = matches!(content, WalRecord::End(_));
                 match content {
-                    LogRecord::Time(time) => self.written = Some(Period::of_mark(time.time_ms)),
-                    LogRecord::Gap(_) | LogRecord::Nonsense => self.written = None,
+                    WalRecord::Time(time) => self.written = Some(Period::of_mark(time.time_ms)),
+                    WalRecord::Gap(_) | WalRecord::Nonsense => self.written = None,
                     _ => {}
                 }
 
                 let mut sides = (None, None);
-                let finding = match (damage, &content) {
+                let finding = match (corruption, &content) {
                     (Some((code, what)), _) => Some(Finding::new(code, &self.path, what)),
-                    (None, LogRecord::Gap(gap)) => {
+                    (None, WalRecord::Gap(gap)) => {
                         let before = self.last_seqno;
                         let after = self.ahead.next_batch(offset + size)?;
                         sides = (before, after);
@@ -236,7 +237,7 @@ impl<'f> LogReader<'f> {
                 let finding = finding.map(|finding| finding.at(offset, size));
 
                 let written = if kind == FrameKind::Batch { self.written } else { None };
-                LogItem::Frame(LogFrame {
+                WalItem::Frame(WalFrame {
                     offset,
                     size,
                     kind,
@@ -251,22 +252,22 @@ impl<'f> LogReader<'f> {
                 self.broken = true;
                 self.totals.prefix.is_broken = true;
                 self.written = None;
-                self.totals.torn += u64::from(!hole.is_damage());
+                self.totals.torn += u64::from(!hole.is_corruption());
                 hole.seqno_before = self.last_seqno;
                 hole.seqno_after = self.ahead.next_batch(hole.offset + hole.size)?;
-                LogItem::Hole(hole)
+                WalItem::Hole(hole)
             }
-            RawPart::Unused { offset, size } => LogItem::Unused { offset, size },
+            RawPart::Unused { offset, size } => WalItem::Unused { offset, size },
         };
-        self.totals.damaged += u64::from(item.finding().is_some_and(Finding::is_damage));
+        self.totals.corrupt += u64::from(item.finding().is_some_and(Finding::is_corruption));
         Ok(item)
     }
 
     /// Adds a frame to the totals. Returns an error message if its sequence number does not follow
     /// the earlier frames.
-    fn check_sequence(&mut self, content: &LogRecord<'_>) -> Option<String> {
-        let LogRecord::Batch(payload, count) = *content else {
-            let is_gap = matches!(content, LogRecord::Gap(_));
+    fn check_sequence(&mut self, content: &WalRecord<'_>) -> Option<String> {
+        let WalRecord::Batch(payload, count) = *content else {
+            let is_gap = matches!(content, WalRecord::Gap(_));
             self.broken |= is_gap;
             self.totals.gaps += u64::from(is_gap);
             return None;
@@ -282,7 +283,7 @@ impl<'f> LogReader<'f> {
         // it. A separate check, which can reread the files, verifies that the WALs and SSTables are
         // consistent.
         let is_placed = totals.batches > 0 || broken;
-        let damage = (first < expected || (first > expected && !broken && is_placed))
+        let corruption = (first < expected || (first > expected && !broken && is_placed))
             .then(|| format!("it begins with seqno {first}, expected {expected}"));
 
         totals.batches += 1;
@@ -293,7 +294,7 @@ impl<'f> LogReader<'f> {
         totals.first_seqno.get_or_insert(first);
         self.last_seqno = Some(SeqNo((first.0 + count).saturating_sub(1)));
         totals.last_seqno = self.last_seqno;
-        damage
+        corruption
     }
 }
 
@@ -315,7 +316,7 @@ fn gap_finding(
         (_, None, Some(after)) => format!("before seqno {after}"),
         _ => String::new(),
     };
-    Finding::new(Code::LogGap, path, what).because(why)
+    Finding::new(Code::WalGap, path, what).because(why)
 }
 
 /// Finds the next batch after a hole (an unreadable region).

@@ -26,10 +26,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::model::runner::{StoreFiles, store_files};
-use crate::KeyInterval;
 use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::coverage::coverage;
-use crate::inspect::diff;
 use crate::inspect::du::{PrefixCut, du};
 use crate::inspect::find::{KeyQuery, find};
 use crate::inspect::frames::FileExpectation;
@@ -37,12 +35,12 @@ use crate::inspect::inventory::StoreView;
 use crate::inspect::manifest::history::ManifestHistory;
 use crate::inspect::table::{self, doctor};
 use crate::inspect::versions::VersionQuery;
-use crate::inspect::wal::read_log;
-use crate::inspect::{FileType, identify, live_files, repair, salvage};
+use crate::inspect::wal::read_wal;
+use crate::inspect::{FileType, diff, identify, live_files, repair, salvage};
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::sim::SimVfs;
 use crate::vfs::{Access, Vfs};
-use crate::{Db, Error, Options, Result};
+use crate::{Db, Error, KeyInterval, Options, Result};
 
 /// The store's directory.
 const DIR: &str = "/hostile";
@@ -70,7 +68,7 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("properties", decoders::properties),
     ("table_meta", decoders::table_meta),
     ("names", decoders::names),
-    ("log", files::log),
+    ("log", files::wal),
     ("manifest", files::manifest),
     ("table", files::table),
     ("store", store),
@@ -145,7 +143,7 @@ fn request(bytes: &[u8]) {
 
 /// Fuzzes an intact store after applying the corruptions encoded in the bytes.
 fn store(bytes: &[u8]) {
-    exercise_store(&plan::damaged(bytes));
+    exercise_store(&plan::corrupt(bytes));
 }
 
 /// Fuzzes a store whose files are unpacked from the bytes.
@@ -241,9 +239,9 @@ fn inspect(vfs: &SimVfs) -> Result<()> {
 fn inspect_file(vfs: &SimVfs, path: &Path) -> Result<()> {
     let file = vfs.open(path, Access::Read)?;
     match identify(&*file)? {
-        FileType::Log => {
+        FileType::Wal => {
             let expect = FileExpectation::default();
-            let read = read_log(&*file, &expect, &mut |_| Ok::<(), Error>(()))?;
+            let read = read_wal(&*file, &expect, &mut |_| Ok::<(), Error>(()))?;
             let salvaged = salvage::salvage(&*file, &expect, None, &mut |_| Ok::<(), Error>(()))?;
             assert_eq!(
                 salvaged.found, read,

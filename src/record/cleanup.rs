@@ -12,7 +12,7 @@ pub(crate) fn remove_store_files(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
             FileName::Table(_)
             | FileName::TableAside(_)
             | FileName::Log(_)
-            | FileName::OldLog(_)
+            | FileName::OldWal(_)
             | FileName::Manifest(_)
             | FileName::CurrentTemp => vfs.remove(&dir.join(name))?,
             FileName::Other if filename::is_settings(&name) => vfs.remove(&dir.join(name))?,

@@ -7,7 +7,7 @@
 
 /// Describes how a WAL ends.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LogEnding {
+pub(crate) struct WalEnding {
     /// The WAL's end offset, if recovery has recorded it in the manifest.
     pub(crate) recorded_end: Option<u64>,
     /// The offset at which the valid frames end. Frames after the first invalid region are not
@@ -23,7 +23,7 @@ pub(crate) struct LogEnding {
 
 /// Whether replay may continue from a WAL into the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogContinuity {
+pub(crate) enum WalContinuity {
     /// The WAL is complete, and the next WAL continues it.
     Complete,
     /// This is the last WAL to replay, up to its valid end.
@@ -33,7 +33,7 @@ pub(crate) enum LogContinuity {
     Contradicted(usize),
 }
 
-impl LogEnding {
+impl WalEnding {
     /// Whether the WAL still has every record that was written to it, so that the next WAL may
     /// continue it.
     pub(crate) fn is_complete(&self) -> bool {
@@ -42,12 +42,12 @@ impl LogEnding {
 }
 
 /// Classifies the WAL at `index`. `logs` must be ordered oldest first.
-pub(crate) fn continuity(logs: &[LogEnding], index: usize) -> LogContinuity {
-    if logs[index].is_complete() {
-        return LogContinuity::Complete;
+pub(crate) fn continuity(wals: &[WalEnding], index: usize) -> WalContinuity {
+    if wals[index].is_complete() {
+        return WalContinuity::Complete;
     }
     // Rule 4: if a later WAL records any synced data, this WAL was fully synced and must be
     // complete.
-    let next = (index + 1..logs.len()).find(|next| logs[*next].promised > 0);
-    next.map_or(LogContinuity::Last, LogContinuity::Contradicted)
+    let next = (index + 1..wals.len()).find(|next| wals[*next].promised > 0);
+    next.map_or(WalContinuity::Last, WalContinuity::Contradicted)
 }

@@ -5,10 +5,9 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::error::{Error, Result};
-use crate::format::filename;
 use crate::format::header::FileKind;
-use crate::format::signatures;
 use crate::format::table::{FOOTER_SIZE, Footer};
+use crate::format::{filename, signatures};
 use crate::types::FileNumber;
 use crate::vfs::{self, Access, File, Vfs};
 
@@ -18,7 +17,8 @@ use crate::vfs::{self, Access, File, Vfs};
 pub enum FileType {
     /// A write-ahead log.
     #[strum(to_string = "a WAL")]
-    Log,
+    #[serde(rename = "log")]
+    Wal,
     /// A manifest.
     #[strum(to_string = "a manifest")]
     Manifest,
@@ -39,7 +39,7 @@ impl FileType {
     #[must_use]
     pub fn tool(self) -> Option<&'static str> {
         match self {
-            FileType::Log => Some("beach-walDump"),
+            FileType::Wal => Some("beach-walDump"),
             FileType::Manifest => Some("beach-manifest"),
             FileType::Table => Some("beach-sstDump"),
             FileType::Current | FileType::Unknown => None,
@@ -56,7 +56,7 @@ pub fn identify(file: &dyn File) -> Result<FileType> {
     let read = file.read_at(&mut start, 0)?;
     match FileKind::sniff(&start[..read]) {
         Some(_) if start[8] == 1 && is_go_record_file(file)? => return Ok(FileType::Unknown),
-        Some(FileKind::Wal) => return Ok(FileType::Log),
+        Some(FileKind::Wal) => return Ok(FileType::Wal),
         Some(FileKind::Manifest) => return Ok(FileType::Manifest),
         None => {}
     }

@@ -6,7 +6,7 @@ mod tests;
 use super::reader::{ScanItem, Scanner};
 use super::window::FileWindow;
 use crate::error::{Error, Result};
-use crate::format::frame::{self, ClosePayload, FRAME_HEADER_SIZE, FrameKind, LogRecord};
+use crate::format::frame::{self, ClosePayload, FRAME_HEADER_SIZE, FrameKind, WalRecord};
 use crate::format::header::{FileKind, HEADER_SIZE, Header, HeaderError};
 use crate::types::{FileId, FileNumber};
 use crate::vfs::File;
@@ -105,7 +105,7 @@ pub fn scan_log(
                 let record = match kind {
                     FrameKind::Batch | FrameKind::Edit | FrameKind::Gap => None,
                     _ => {
-                        let decoded = LogRecord::decode(kind, offset, payload);
+                        let decoded = WalRecord::decode(kind, offset, payload);
                         Some(decoded.map_err(|why| Error::corruption(file.path(), offset, why))?)
                     }
                 };
@@ -127,12 +127,12 @@ pub fn scan_log(
 
                 let first_half = half_closed.take();
                 scan.closed = None;
-                if let Some(LogRecord::Close(close)) = record {
-                    if close.log_end == offset {
+                if let Some(WalRecord::Close(close)) = record {
+                    if close.wal_end == offset {
                         half_closed = Some(close);
                     } else if first_half == Some(close) {
                         // The second close frame must have the same payload as the first. Equal
-                        // payloads have the same `log_end`, which proves that this frame directly
+                        // payloads have the same `wal_end`, which proves that this frame directly
                         // follows the first.
                         scan.closed = Some(close);
                     }
@@ -173,7 +173,7 @@ pub fn read_header(file: &dyn File, kind: FileKind) -> Result<Header> {
                 format!("the file has {read} bytes, but the header alone needs {HEADER_SIZE}");
             Error::corruption(file.path(), 0, detail)
         }
-        HeaderError::Damaged(detail) => Error::corruption(file.path(), 0, detail),
+        HeaderError::Corrupt(detail) => Error::corruption(file.path(), 0, detail),
         HeaderError::NotOurs(magic) => Error::NotOurs {
             path: file.path().to_owned(),
             expected: kind.name(),
@@ -191,7 +191,7 @@ pub fn read_header(file: &dyn File, kind: FileKind) -> Result<Header> {
 
 /// Turns every error except an I/O error into `None`. Examples of such errors are corruption and a
 /// file of the wrong kind.
-pub(crate) fn none_if_damaged<T>(read: Result<T>) -> Result<Option<T>> {
+pub(crate) fn none_if_corrupt<T>(read: Result<T>) -> Result<Option<T>> {
     match read {
         Err(error @ Error::Io { .. }) => Err(error),
         read => Ok(read.ok()),
@@ -234,12 +234,12 @@ pub(crate) fn has_frame(file: &dyn File, id: FileId) -> Result<bool> {
 }
 
 /// Whether a WAL has no frames. Its header may be missing too.
-pub(crate) fn is_blank(log: &dyn File) -> Result<bool> {
-    if let Some(header) = none_if_damaged(read_header(log, FileKind::Wal))? {
-        return Ok(!has_frame(log, header.id)?);
+pub(crate) fn is_blank(wal: &dyn File) -> Result<bool> {
+    if let Some(header) = none_if_corrupt(read_header(wal, FileKind::Wal))? {
+        return Ok(!has_frame(wal, header.id)?);
     }
     // Without a header, no frame can be verified. The WAL then counts as blank only if everything
     // after the header's bytes is zero.
-    let size = log.size()?;
-    Ok(FileWindow::new(log, size).first_nonzero(HEADER_SIZE as u64, size)?.is_none())
+    let size = wal.size()?;
+    Ok(FileWindow::new(wal, size).first_nonzero(HEADER_SIZE as u64, size)?.is_none())
 }

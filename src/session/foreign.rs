@@ -155,12 +155,12 @@ pub(crate) fn survey(store: &ForeignStore, out: &Output) -> CliResult<ForeignSur
 
 /// Reports corruption on standard error, to keep it separate from the data. Returns the resulting
 /// exit status.
-pub(crate) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult {
+pub(crate) fn report_corruption(findings: &[Finding], out: &mut Output) -> CliResult {
     let mut status = Status::Done;
-    for found in findings.iter().filter(|found| found.is_damage()) {
+    for found in findings.iter().filter(|found| found.is_corruption()) {
         let line = finding::line(out, found);
         out.error(line);
-        status = Status::Damage;
+        status = Status::Corruption;
     }
     Ok(status)
 }
@@ -244,7 +244,7 @@ impl PairReader {
             let line = finding::line(out, &found);
             if !affects_status {
                 out.hint(line);
-            } else if found.is_damage() {
+            } else if found.is_corruption() {
                 out.error(line);
             } else {
                 out.warn(line);
@@ -345,7 +345,7 @@ impl PairReader {
     ) -> CliResult<()> {
         let whole_store = self.store.clone();
         let stored_range = range::in_keyspace(self.keyspace, range.clone());
-        self.store.read_logs_once(|key| stored_range.contains(key))?;
+        self.store.read_wals_once(|key| stored_range.contains(key))?;
         let result = self.backwards_in_passes(range, out, visit);
         self.store = whole_store;
         result
@@ -407,10 +407,10 @@ impl PairReader {
     ) -> CliResult<()> {
         if !out.data.decodes_browser_storage() {
             let wanted: HashSet<_> = keys.iter().map(|key| self.keyspace.stored(key)).collect();
-            return Ok(self.store.read_logs_once(|key| wanted.contains(key))?);
+            return Ok(self.store.read_wals_once(|key| wanted.contains(key))?);
         }
 
-        self.store.read_logs_once(|_| true)?;
+        self.store.read_wals_once(|_| true)?;
         let mut absent = Vec::new();
         for key in keys {
             if self.get(key, out)? == (None, false) {
@@ -452,7 +452,7 @@ impl PairReader {
     /// exit status.
     pub(crate) fn end(self, out: &mut Output) -> CliResult {
         warn_of_values(&self.store.settings, out);
-        if self.reported.iter().any(|found| found.is_damage() && !found.is_bit_corrected()) {
+        if self.reported.iter().any(|found| found.is_corruption() && !found.is_bit_corrected()) {
             out.warn("the output has the newest surviving data: keys may be missing, have older values, or reappear after being deleted");
         }
         let status = warn_left_out(self.left_out, out)?;

@@ -176,7 +176,7 @@ impl Catalog {
                 }
                 let what =
                     "cannot read the keyspace names; give the keyspace number instead, like #2";
-                Err(CommandError::Damaged(what.to_owned()))
+                Err(CommandError::Corrupt(what.to_owned()))
             }
         }
     }

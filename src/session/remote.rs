@@ -202,7 +202,7 @@ impl RemoteStore {
                 Error::corruption(self.dir.join(file), offset, detail).into()
             }
             Some(FailureKind::LeaderCorruption { why }) => {
-                CommandError::Damaged(format!("on the cluster's leader, {why}"))
+                CommandError::Corrupt(format!("on the cluster's leader, {why}"))
             }
             Some(FailureKind::Store { why }) => reply_error(&why),
             None if reply.starts_with("ERR ") => rejection(reply),
@@ -283,7 +283,7 @@ fn reply_error(why: &str) -> CommandError {
         Some((ErrorClass::Invalid, text)) => {
             Error::InvalidArgument(text.trim_start_matches("invalid argument: ").to_owned()).into()
         }
-        Some((ErrorClass::Corruption, text)) => CommandError::Damaged(text.to_owned()),
+        Some((ErrorClass::Corruption, text)) => CommandError::Corrupt(text.to_owned()),
         Some((ErrorClass::Conflict, text)) => CommandError::Vacuous(text.to_owned()),
         Some((ErrorClass::Failure, text)) => {
             CommandError::Stream("the server failed".to_owned(), io::Error::other(text.to_owned()))

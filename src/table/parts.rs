@@ -3,9 +3,8 @@
 use super::nonblocking::{check_inline_size, may_hold, read_at};
 use crate::error::{Error, Result};
 use crate::format::block::{self, BlockKind};
-use crate::format::coding;
-use crate::format::is_known_table_version;
 use crate::format::table::{COMPARATOR, FOOTER_SIZE, Footer, Handle, Properties};
+use crate::format::{coding, is_known_table_version};
 use crate::types::FileId;
 use crate::vfs::File;
 
@@ -29,22 +28,22 @@ pub(super) fn read_footer_before(file: &dyn File, size: u64) -> Result<(Footer, 
         return not_ours(format!("it has {size} bytes, too few for an SSTable footer"));
     };
 
-    let damaged = |reason| Error::corruption(file.path(), offset, reason);
+    let corrupt = |reason| Error::corruption(file.path(), offset, reason);
     let mut bytes = [0; FOOTER_SIZE];
     if file.read_at(&mut bytes, offset)? < FOOTER_SIZE {
-        return Err(damaged("footer: the file ends within it".to_owned()));
+        return Err(corrupt("footer: the file ends within it".to_owned()));
     }
     if !Footer::has_magic(&bytes) && !Footer::is_intact_but_for_magic(&bytes, offset) {
         let (_, end) = bytes.split_at(FOOTER_SIZE - 8);
         return not_ours(format!("it ends in \"{}\" instead of \"BEACHSST\"", end.escape_ascii()));
     }
 
-    let footer = Footer::decode(&bytes, offset).map_err(damaged)?;
+    let footer = Footer::decode(&bytes, offset).map_err(corrupt)?;
     if !is_known_table_version(footer.version) {
         let what = format!("format version {}", footer.version);
         return Err(Error::Unsupported { path: file.path().to_owned(), what });
     }
-    footer.check_places(size).map_err(|reason| damaged(format!("footer: {reason}")))?;
+    footer.check_places(size).map_err(|reason| corrupt(format!("footer: {reason}")))?;
     Ok((footer, offset))
 }
 
@@ -80,13 +79,13 @@ pub(super) fn read_into(
     let read = read_at(file, bytes, handle.offset, handle.size as usize)?;
     if read < bytes.len() {
         let reason = format!("the file ends after {read} of {} bytes", handle.size);
-        return Err(damaged(file, kind, handle)(reason));
+        return Err(corrupt(file, kind, handle)(reason));
     }
     Ok(())
 }
 
 /// Returns a function that turns a reason into the corruption error for this block.
-pub(super) fn damaged(
+pub(super) fn corrupt(
     file: &dyn File,
     kind: BlockKind,
     handle: Handle,
@@ -114,7 +113,7 @@ pub(super) fn read_partition(
     let size = handle.size;
     let reason =
         format!("checksum mismatch in {size} bytes (stored {checksum:08x}, computed {found:08x})");
-    Err(damaged(file, kind, handle)(reason))
+    Err(corrupt(file, kind, handle)(reason))
 }
 
 /// Reads the properties of the SSTable `id`.
@@ -123,10 +122,10 @@ pub(super) fn read_partition(
 /// As [`read_block`]; [`Error::Unsupported`] for an unknown comparator.
 pub(crate) fn read_properties(file: &dyn File, id: FileId, handle: Handle) -> Result<Properties> {
     let content = read_block(file, id, BlockKind::Properties, handle)?;
-    let damaged = damaged(file, BlockKind::Properties, handle);
-    let properties = Properties::decode(&content).map_err(&damaged)?;
+    let corrupt = corrupt(file, BlockKind::Properties, handle);
+    let properties = Properties::decode(&content).map_err(&corrupt)?;
     if properties.id != id {
-        return Err(damaged(format!("file id is {}, the footer records {id}", properties.id)));
+        return Err(corrupt(format!("file id is {}, the footer records {id}", properties.id)));
     }
     if properties.comparator != COMPARATOR {
         let what = format!("the comparator \"{}\"", properties.comparator.escape_debug());

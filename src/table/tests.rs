@@ -145,23 +145,23 @@ proptest! {
     /// With several random bytes overwritten, reads return an error or the data that was written.
     #[test]
     fn random_corruption_never_gives_wrong_data(
-        damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),
+        corruption in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),
         lz4 in any::<bool>(),
     ) {
         let compression = if lz4 { Compression::Lz4 } else { Compression::None };
         let model = small_model(60);
         let (vfs, meta) = write(&model, 99, options(200, compression));
         let mut bytes = vfs.bytes();
-        for (index, byte) in damage {
+        for (index, byte) in corruption {
             let at = index.index(bytes.len());
             bytes[at] = byte;
         }
-        check_damaged(&vfs.with(bytes), &meta, &model);
+        check_corrupt(&vfs.with(bytes), &meta, &model);
     }
 }
 
 /// Reads everything in every possible way. Each read must fail or return correct data.
-fn check_damaged(vfs: &OneFile, meta: &TableMeta, model: &Model) {
+fn check_corrupt(vfs: &OneFile, meta: &TableMeta, model: &Model) {
     let by_itself = Table::open_file(vfs, path());
     if let Ok(found) = by_itself.and_then(|(table, _)| scan(&Arc::new(table))) {
         assert_eq!(&found, model);
@@ -188,9 +188,9 @@ fn every_flipped_bit_is_found() {
         for bit in (0..bytes.len() * 8).step_by(by_tier(37, 1)) {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            let damaged = vfs.with(flipped);
+            let corrupt = vfs.with(flipped);
 
-            let error = match open(&damaged, &meta) {
+            let error = match open(&corrupt, &meta) {
                 Ok(table) => table.verify().map(|_| ()).unwrap_err(),
                 Err(error) => error,
             };
@@ -198,9 +198,9 @@ fn every_flipped_bit_is_found() {
             assert!(corruption.offset.is_some_and(|offset| offset <= bit as u64 / 8), "{error}");
 
             let by_itself =
-                Table::open_file(&damaged, path()).and_then(|(table, _)| table.verify());
+                Table::open_file(&corrupt, path()).and_then(|(table, _)| table.verify());
             assert!(matches!(by_itself, Err(Error::Corruption(_))), "bit {bit}: {by_itself:?}");
-            check_damaged(&damaged, &meta, &model);
+            check_corrupt(&corrupt, &meta, &model);
         }
     }
 }

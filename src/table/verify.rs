@@ -23,14 +23,14 @@ impl Table {
         for position in whole.positions() {
             let handle = whole.handle(position);
             let block = self.read_data_block(&whole, position)?;
-            block.verify_order().map_err(|reason| self.damaged(handle, reason))?;
+            block.verify_order().map_err(|reason| self.corrupt(handle, reason))?;
             entries += block.count() as u64;
             for entry in 0..block.count() {
                 let user_key = block.user_key(entry);
                 if !filter.may_contain(bloom_filter::hash(&user_key)) {
                     let key = user_key.escape_ascii();
                     let reason = format!("the Bloom filter wrongly rules out key \"{key}\"");
-                    return Err(self.damaged(handle, reason));
+                    return Err(self.corrupt(handle, reason));
                 }
             }
         }

@@ -24,7 +24,6 @@ pub(crate) mod ingest;
 pub(crate) mod iterators;
 mod keyspaces;
 mod library;
-mod log_history;
 pub(crate) mod model;
 pub(crate) mod movable_clock;
 #[cfg(feature = "full-tests")]
@@ -37,4 +36,5 @@ mod scripts;
 mod settings;
 mod transactions;
 mod waiting;
+mod wal_history;
 pub(crate) mod zstd;

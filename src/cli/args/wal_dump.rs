@@ -34,7 +34,7 @@ pub(crate) struct WalArgs {
     #[arg(long)]
     pub ops: bool,
     #[command(flatten)]
-    pub window: LogWindow,
+    pub window: WalWindow,
     /// For a directory, also show retained WALs, whose writes are already in SSTables. Every
     /// selection implies it, except --limit
     #[arg(long)]
@@ -112,7 +112,7 @@ pub(crate) enum WalVerb {
 
 /// The ranges of times and sequence numbers to show. All bounds are inclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
-pub(crate) struct LogWindow {
+pub(crate) struct WalWindow {
     #[command(flatten)]
     pub times: TimeArgs,
     /// Show only records from this sequence number on; corruption is always shown

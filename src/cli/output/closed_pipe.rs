@@ -60,8 +60,8 @@ impl Output {
 
     /// Like [`Output::note_status`], for a finding that is about to be printed.
     pub(crate) fn note_finding(&self, found: &Finding) {
-        if found.is_damage() {
-            self.note_status(Status::Damage);
+        if found.is_corruption() {
+            self.note_status(Status::Corruption);
         }
     }
 }

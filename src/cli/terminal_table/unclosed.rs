@@ -1,10 +1,10 @@
 //! Says in a terminal view that the newest WAL of a store is not closed.
 
 use super::store_of;
-use crate::inspect::unclosed::{LogEnd, Writer};
+use crate::inspect::unclosed::{WalEnd, Writer};
 
 /// Returns the sentences about a WAL, or `None` if it is closed or is not the newest of a store.
-pub(crate) fn unclosed_notice(end: &LogEnd) -> Option<String> {
+pub(crate) fn unclosed_notice(end: &WalEnd) -> Option<String> {
     let writer = end.writer(store_of(&end.path)).ok()??;
     let path = end.path.display();
     let tail = if end.is_torn { ", drop the torn tail," } else { "," };

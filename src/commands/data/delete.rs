@@ -12,8 +12,8 @@ use crate::cli::{
 };
 use crate::inspect::inventory::StoreView;
 use crate::inspect::is_one_key;
-use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::only_range_delete;
+use crate::inspect::wal_history::WalHistory;
 use crate::operation::Operation;
 use crate::session::executor::{IfMissing, Outcome, with_executor};
 use crate::session::pairs::PairSource;
@@ -334,7 +334,7 @@ fn seqnos_of_delete(
         None => Keyspace::DEFAULT,
     };
     let first = waiting::retry_while_moved(|| {
-        let history = LogHistory::of(&OsVfs, &StoreView::take(&OsVfs, dir)?)?;
+        let history = WalHistory::of(&OsVfs, &StoreView::take(&OsVfs, dir)?)?;
         let is_own = |from: &[u8], to: &[u8]| selection.may_have_written(keyspace, from, to);
         only_range_delete(&history, window.clone(), is_own)
     })?;

@@ -16,7 +16,7 @@ pub(crate) fn list(args: &Args, session: &Session, out: &mut Output) -> CliResul
     let is_foreign = foreign.is_some();
     let (found, status) = match foreign {
         Some(OpenedStore { store, .. }) => {
-            (store.keyspaces(), foreign::report_damage(store.findings(), out)?)
+            (store.keyspaces(), foreign::report_corruption(store.findings(), out)?)
         }
         None => (session::read(args, session, out, |db| db.keyspaces())?, Status::Done),
     };

@@ -139,7 +139,7 @@ impl Applier<'_> {
             }
         }
 
-        let truncated = |why: String| Err(input_error(InputError::Damaged(why)));
+        let truncated = |why: String| Err(input_error(InputError::Corrupt(why)));
         match self.batch.count() {
             0 if is_partial => {
                 let why = "the change feed is truncated within an initial copy or a sorted load, so the store has only part of that data";

@@ -62,7 +62,7 @@ pub(crate) fn dump(
     if keyspaces.len() > 1
         && let PairSource::Foreign(reader) = &mut source
     {
-        reader.store.read_logs_once(|_| true)?;
+        reader.store.read_wals_once(|_| true)?;
     }
 
     let destination = Destination::open(path, args.store.dir()?)?;

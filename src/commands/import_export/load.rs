@@ -128,7 +128,7 @@ fn with_stored_count(
     };
     match failure {
         CommandError::Usage(text) => CommandError::Usage(format!("{text}; {end}")),
-        CommandError::Damaged(text) => CommandError::Damaged(format!("{text}; {end}")),
+        CommandError::Corrupt(text) => CommandError::Corrupt(format!("{text}; {end}")),
         other => {
             if stored > 0 || matches!(other, CommandError::Signal(_)) {
                 out.warn(format_args!("the load was stopped; {end}"));
@@ -365,7 +365,7 @@ impl Loader<'_> {
                 self.skipped.objects += u64::from(lines.is_none());
                 Some(number)
             }
-            InputError::Damaged(_) if self.options.lenient => None,
+            InputError::Corrupt(_) if self.options.lenient => None,
             _ => return Err(to_command_error(&self.options.file, problem)),
         };
 

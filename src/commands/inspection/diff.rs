@@ -103,7 +103,7 @@ fn open_if_foreign(
     let mut store = waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, path))?;
     store.settings.clone_from(settings);
     if is_reused {
-        store.read_logs_once(|_| true)?;
+        store.read_wals_once(|_| true)?;
     }
     Ok(Some(store))
 }

@@ -82,7 +82,7 @@ pub(crate) fn du(args: &Args, options: &DuArgs, session: &Session, out: &mut Out
         bytes: total.sums.total(),
         files: total.files,
         compaction_frees: total.sums.compaction_frees(),
-        damaged: total.damaged,
+        damaged: total.corrupt,
     ))?;
 
     // Omit the overview after a list of prefixes, whose lines are meant for `sort` and similar

@@ -16,8 +16,8 @@ use crate::commands::inspection::progress::Inspection;
 use crate::inspect::find::{
     FindItem, KeyQuery, Removal, TableProducer, VersionFate, find_first, past_versions,
 };
-use crate::inspect::log_history::LogHistory;
 use crate::inspect::versions::{DeadReason, KeyVersion, VersionDetail, VersionPlace};
+use crate::inspect::wal_history::WalHistory;
 use crate::inspect::{Period, Timeline, utc};
 use crate::session::{self, Session, foreign, listed_keys};
 use crate::text::glob;
@@ -134,7 +134,7 @@ pub(crate) fn find(
         })
     } else {
         let view = session::view(dir)?;
-        let history = LogHistory::of(&OsVfs, &view)?;
+        let history = WalHistory::of(&OsVfs, &view)?;
         let versions =
             past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
         find_first(options.limit, versions, key_query, fits, &mut |item, removal| {
@@ -236,7 +236,7 @@ fn range_delete(
 ) -> Option<String> {
     let is_gone = matches!(
         state,
-        VersionFate::Shadowed | VersionFate::Unknown | VersionFate::Dead(DeadReason::OldLog)
+        VersionFate::Shadowed | VersionFate::Unknown | VersionFate::Dead(DeadReason::OldWal)
     );
     if !is_gone {
         return None;
@@ -268,7 +268,7 @@ fn details(out: &Output, version: &KeyVersion<'_>, values: bool) -> Vec<String> 
 fn written(version: &KeyVersion<'_>, timeline: &Timeline) -> Option<Period> {
     let was_live = matches!(
         version.dead,
-        None | Some(DeadReason::OldLog | DeadReason::Flushed | DeadReason::NoManifest)
+        None | Some(DeadReason::OldWal | DeadReason::Flushed | DeadReason::NoManifest)
     );
     if was_live { timeline.period_of(version.seqno) } else { None }
 }

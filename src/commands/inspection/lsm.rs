@@ -64,10 +64,10 @@ pub(crate) fn lsm(
 /// read.
 fn foreign_lsm(store: &ForeignStore, range: &KeyInterval, out: &mut Output) -> CliResult {
     let survey = foreign::survey(store, out)?;
-    let status = foreign::report_damage(&survey.findings, out)?;
+    let status = foreign::report_corruption(&survey.findings, out)?;
     if !store.has_manifest() {
         let what = "cannot determine the SSTables' levels without a manifest; scan, find and stats work without one";
-        return Err(CommandError::Damaged(what.to_owned()));
+        return Err(CommandError::Corrupt(what.to_owned()));
     }
 
     let tables = survey.tables.into_iter().filter_map(|(level, table)| Some((level?, table)));

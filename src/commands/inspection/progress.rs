@@ -36,7 +36,7 @@ impl Inspection {
             return finding::report(out, found);
         }
         let line = finding::line(out, found);
-        if found.is_damage() {
+        if found.is_corruption() {
             out.error(line);
         } else if finding::status(found) != Status::Done {
             out.warn(line);

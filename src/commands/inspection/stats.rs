@@ -60,13 +60,13 @@ pub(crate) fn stats(
 /// Shows statistics computed from the files of another engine's store.
 fn foreign_stats(store: &ForeignStore, out: &mut Output) -> CliResult {
     let survey = foreign::survey(store, out)?;
-    let status = foreign::report_damage(&survey.findings, out)?;
+    let status = foreign::report_corruption(&survey.findings, out)?;
     let total: LevelStats = survey.tables.iter().map(|(_, table)| table).sum();
     let values = fields!(
         last_seq: survey.last_seqno,
-        memtable_entries: survey.log_ops,
-        logs: survey.logs,
-        log_replayed_bytes: survey.log_bytes,
+        memtable_entries: survey.wal_ops,
+        logs: survey.wals,
+        log_replayed_bytes: survey.wal_bytes,
         tables: total.tables,
         table_bytes: total.bytes,
         table_raw_bytes: total.raw_bytes,

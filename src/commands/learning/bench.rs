@@ -78,7 +78,7 @@ pub(crate) fn bench(
     let verdict = if options.no_verify { None } else { Some(bench_run.bench.verify()?) };
     bench_run.bench.close()?;
     if let Some(Verification::Mismatch(what)) = verdict {
-        return Err(CommandError::Damaged(format!(
+        return Err(CommandError::Corrupt(format!(
             "the store's content differs from the data written: {what}"
         )));
     }

@@ -117,7 +117,7 @@ fn power_loss(guide: &mut Guide<'_>) -> CliResult {
     guide.say("The put had succeeded, but its bytes never reached the disk. Now with fsync:")?;
     if !show_power_loss(guide, "beach put gull hungry", Durability::Sync)? {
         guide.say("AN ACKNOWLEDGED WRITE IS MISSING")?;
-        return Ok(Status::Damage);
+        return Ok(Status::Corruption);
     }
 
     guide.say("That is why a put fsyncs the WAL before it reports success.")?;
@@ -261,7 +261,7 @@ fn kill(guide: &mut Guide<'_>) -> CliResult {
     db.close()?;
     if !has_all_writes {
         guide.say("ACKNOWLEDGED WRITES ARE MISSING")?;
-        return Ok(Status::Damage);
+        return Ok(Status::Corruption);
     }
     guide.say(
         "Every acknowledged write is there. A kill would have spared them even without fsync, \
@@ -281,9 +281,9 @@ fn flipped_bit(guide: &mut Guide<'_>) -> CliResult {
 
     copy_with_flipped_bit(&guide.work_dir.join(guide.store), &guide.work_dir.join("broken"))?;
     let status = guide.run_for_status("beach --db broken get tide")?;
-    if status != Some(Status::Damage.code().into()) {
+    if status != Some(Status::Corruption.code().into()) {
         guide.say("A FLIPPED BIT WENT UNNOTICED")?;
-        return Ok(Status::Damage);
+        return Ok(Status::Corruption);
     }
     guide.say(
         "The stored checksum no longer matches, so the store names the file and the position in \

@@ -119,10 +119,10 @@ pub(crate) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
 
 /// Adds advice to the error for a corrupt backup: restore an older backup, or repair this backup.
 fn with_restore_advice(error: Error, backup: &Path, target: &Path) -> CommandError {
-    let Error::Corruption(damage) = &error else { return error.into() };
-    let next = match backup::older(backup, &damage.path) {
+    let Error::Corruption(corruption) = &error else { return error.into() };
+    let next = match backup::older(backup, &corruption.path) {
         Some(older) => ShellCommand::beach(target).words("restore").path(&older),
         None => ShellCommand::beach(backup).words("repair").option("-o", target),
     };
-    CommandError::Damaged(format!("{error}; nothing was restored; run: {next}"))
+    CommandError::Corrupt(format!("{error}; nothing was restored; run: {next}"))
 }

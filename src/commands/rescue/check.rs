@@ -12,7 +12,7 @@ use crate::cli::{
 use crate::inspect::Code;
 use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
 use crate::inspect::coverage::{self, coverage};
-use crate::inspect::unclosed::LogEnd;
+use crate::inspect::unclosed::WalEnd;
 use crate::runtime::limits::processors;
 use crate::session::{Session, foreign};
 use crate::shell_command::ShellCommand;
@@ -32,8 +32,8 @@ pub(crate) fn check(
         for found in &survey.findings {
             finding::print(out, found)?;
         }
-        let has_unread_log = survey.findings.iter().any(|it| it.code == Code::LogUnread);
-        return end(&survey.report, None, has_unread_log, out);
+        let has_unread_wal = survey.findings.iter().any(|it| it.code == Code::WalUnread);
+        return end(&survey.report, None, has_unread_wal, out);
     }
 
     let dir = args.store.dir()?;
@@ -42,13 +42,13 @@ pub(crate) fn check(
     if out.is_terminal()
         && !out.is_json()
         && report.is_sound()
-        && let Ok(newest) = LogEnd::of_store(dir)
+        && let Ok(newest) = WalEnd::of_store(dir)
         && let Some(notice) = unclosed_notice(&newest)
     {
         print_wrapped(out, YELLOW, &notice)?;
     }
     let status = end(&report, covered, /* has_unread_log */ false, out)?;
-    if report.damaged > 0 && !out.is_json() {
+    if report.corrupt > 0 && !out.is_json() {
         out.hint(format_args!(
             "to see what is lost, without writing anything: {} repair",
             ShellCommand::beach(dir)
@@ -71,7 +71,7 @@ fn report_coverage(
         let bytes = &file.bytes;
         out.report(fields!("coverage", path, kind: file.kind, size, ..bytes))?;
         table.row(row(&file.path.file_name().unwrap_or_default().to_string_lossy(), &file.bytes));
-        report.damaged += findings.len() as u64;
+        report.corrupt += findings.len() as u64;
         for found in &findings {
             finding::print(out, found)?;
         }
@@ -106,11 +106,11 @@ pub(super) fn with_progress<T>(bar: ProgressBar, check: impl FnOnce(&CheckOption
 fn end(
     report: &CheckReport,
     covered: Option<coverage::Bytes>,
-    has_unread_log: bool,
+    has_unread_wal: bool,
     out: &mut Output,
 ) -> CliResult {
-    let mut status = if report.damaged > 0 { Status::Damage } else { Status::Done };
-    if has_unread_log {
+    let mut status = if report.corrupt > 0 { Status::Corruption } else { Status::Done };
+    if has_unread_wal {
         status = status.combine(Status::Losses);
     }
     for error in &report.failed {
@@ -118,8 +118,8 @@ fn end(
         status = status.combine(Status::of(error));
     }
 
-    let color = if report.is_sound() && !has_unread_log { GREEN } else { RED };
-    out.colored_line(color, &line(report, has_unread_log), "")?;
+    let color = if report.is_sound() && !has_unread_wal { GREEN } else { RED };
+    out.colored_line(color, &line(report, has_unread_wal), "")?;
     // If some files could not be read, the output is incomplete and has no summary.
     if report.failed.is_empty() {
         let covered = covered.map(|bytes| fields!(size: bytes.total(), ..bytes));
@@ -128,15 +128,15 @@ fn end(
     Ok(status)
 }
 
-fn line(report: &CheckReport, has_unread_log: bool) -> String {
+fn line(report: &CheckReport, has_unread_wal: bool) -> String {
     let read = format!(
         "{}, {}, {}",
         counted(report.files, "file"),
         size(report.bytes),
         counted(report.entries, "entry"),
     );
-    let mut line = match report.damaged {
-        0 if report.failed.is_empty() && !has_unread_log => format!("no corruption: {read}"),
+    let mut line = match report.corrupt {
+        0 if report.failed.is_empty() && !has_unread_wal => format!("no corruption: {read}"),
         0 => format!("no corruption in what could be read: {read}"),
         count => format!("corruption: {} in {read}", plural(count, "finding")),
     };

@@ -15,8 +15,8 @@ use crate::commands::import_export::apply::apply_file;
 use crate::commands::inspection::progress::Inspection;
 use crate::commands::rescue::undo_file::{self, UndoFile, UndoId, UndoWriter};
 use crate::inspect::inventory::StoreView;
-use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::{self, CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound};
+use crate::inspect::wal_history::WalHistory;
 use crate::operation::Operation;
 use crate::session::executor::Executor;
 use crate::session::{self, Catalog, Session};
@@ -113,7 +113,7 @@ fn save_and_apply(
     let comparison = if is_saved {
         out.hint(format_args!("continuing the interrupted undo in {}", path.display()));
         let totals = file.verify()?;
-        let status = if totals.damaged > 0 { Status::Damage } else { Status::Done };
+        let status = if totals.corrupt > 0 { Status::Corruption } else { Status::Done };
         Comparison { totals, status, replaces_values: true }
     } else {
         session::catch_up(args, dir, out)?;
@@ -203,7 +203,7 @@ fn compare(
     // compactions may drop the versions that are needed here.
     let (view, history) = waiting::retry_while_moved(|| {
         let view = StoreView::take(&OsVfs, dir)?;
-        LogHistory::of(&OsVfs, &view).map(|history| (view, history))
+        WalHistory::of(&OsVfs, &view).map(|history| (view, history))
     })?;
 
     let catalog = Catalog::load(dir)?;

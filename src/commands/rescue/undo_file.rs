@@ -126,7 +126,7 @@ impl UndoFile {
 
         match serde_json::from_slice::<Trailer>(&last_line.unwrap_or_default()) {
             Ok(trailer) if trailer.crc32 == checksum.finalize() => Ok(trailer.summary),
-            _ => Err(CommandError::Damaged(format!(
+            _ => Err(CommandError::Corrupt(format!(
                 "the undo file {} is corrupt or was edited, so it was not applied; move it elsewhere, and repeat the command to restore the values that the store still has",
                 path.display()
             ))),

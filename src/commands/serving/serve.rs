@@ -362,8 +362,8 @@ fn check_writable(dir: &Path) -> CliResult<()> {
 /// created them. Opening them changes nothing.
 fn check_files(dir: &Path) -> CliResult<()> {
     let view = session::view(dir)?;
-    let logs = view.logs.iter().filter(|log| log.is_live).map(|log| &log.file);
-    let files = view.manifest.iter().chain(logs).map(|file| file.path().to_owned());
+    let wals = view.wals.iter().filter(|wal| wal.is_live).map(|wal| &wal.file);
+    let files = view.manifest.iter().chain(wals).map(|file| file.path().to_owned());
     for path in files.chain([dir.join("LOCK")]) {
         match OsVfs.open(&path, Access::ReadWrite) {
             // A running server may have just removed the file, so a missing file is not an error.

@@ -10,7 +10,7 @@ use crate::cli::{CliResult, Output, TextTable, counted, fields};
 use crate::crash::args::{CampaignArgs, ExtentArgs};
 use crate::lab::campaigns::artifact::FaultScenario;
 use crate::lab::campaigns::crowd::{self, CrowdCounts};
-use crate::lab::campaigns::damage::{self, DamageAnswers, DamageCounts, extents};
+use crate::lab::campaigns::damage::{self, CorruptionAnswers, CorruptionCounts, extents};
 use crate::lab::campaigns::repair::{self, RepairCounts};
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::catch_panic;
@@ -30,17 +30,17 @@ pub(crate) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> 
         }
     };
     let sweep = |setup: &TestCase, _| damage::sweep(setup, every_bit);
-    let unknown = &FaultScenario::Damage { case: 0 };
+    let unknown = &FaultScenario::Corruption { case: 0 };
     let stages = [("histories", cycles)];
     let ended = campaign::run_histories(args, out, &stages, unknown, setup, sweep)?;
 
     print_rows(&ended.sum, out)?;
     let cycles = ended.played;
     let sum = ended.sum.sum();
-    let DamageAnswers { damages, refused, on_read, as_tail, harmless, .. } = sum;
+    let CorruptionAnswers { corruptions, refused, on_read, as_tail, harmless, .. } = sum;
     out.line(format_args!(
         "corrupted {} on purpose, in {}",
-        counted(damages, "file"),
+        counted(corruptions, "file"),
         counted(cycles, "history"),
     ))?;
     out.line(format_args!(
@@ -52,7 +52,7 @@ pub(crate) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> 
         HumanCount(harmless),
     ))?;
 
-    let promised = |(file, harm, answers): (&str, &str, &DamageAnswers)| {
+    let promised = |(file, harm, answers): (&str, &str, &CorruptionAnswers)| {
         if file == "log" && harm == "older" { answers.must_refuse } else { 0 }
     };
     let coverage = [
@@ -67,16 +67,23 @@ pub(crate) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> 
 }
 
 /// Prints the counts for each kind of corruption in each kind of file.
-fn print_rows(tally: &DamageCounts, out: &mut Output) -> CliResult<()> {
+fn print_rows(tally: &CorruptionCounts, out: &mut Output) -> CliResult<()> {
     let mut table = TextTable::new(
         "file\tcorruption\ttimes\tmust refuse\trefused\ton reading\tas tail\tharmless\tearlier",
     );
-    for (file, damage, found) in tally.rows() {
-        out.report(fields!("damage", file, damage, ..found))?;
-        let DamageAnswers { damages, must_refuse, refused, on_read, as_tail, harmless, earlier } =
-            *found;
+    for (file, corruption, found) in tally.rows() {
+        out.report(fields!("damage", file, damage: corruption, ..found))?;
+        let CorruptionAnswers {
+            corruptions,
+            must_refuse,
+            refused,
+            on_read,
+            as_tail,
+            harmless,
+            earlier,
+        } = *found;
         table.row(format_args!(
-            "{file}\t{damage}\t{damages}\t{must_refuse}\t{refused}\t{on_read}\t{as_tail}\t{harmless}\t\
+            "{file}\t{corruption}\t{corruptions}\t{must_refuse}\t{refused}\t{on_read}\t{as_tail}\t{harmless}\t\
              {earlier}"
         ));
     }

@@ -6,7 +6,7 @@ use super::commands::{CommandRunner, Ending, UserCommand};
 use super::transcript::{NamedKey, StoreContents, ValueDigest};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::evidence::Replay;
-use crate::lab::model::tool_checks::damage_in;
+use crate::lab::model::tool_checks::corruption_in;
 use crate::operation::Record;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, waiting};
@@ -71,7 +71,7 @@ fn read_served_store(runner: &CommandRunner, dir: &Path) -> TestResult<Reading> 
             Ok(Reading::Unreadable(error.to_string()))
         }
         Ok(Some(contents)) => {
-            Ok(damage_in(&OsVfs, dir)?.map_or(Reading::Contents(contents), Reading::Unreadable))
+            Ok(corruption_in(&OsVfs, dir)?.map_or(Reading::Contents(contents), Reading::Unreadable))
         }
         read => read.map(|_| Reading::NoStore),
     }

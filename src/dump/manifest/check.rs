@@ -18,7 +18,7 @@ pub(super) fn check(dump: &mut Dump<'_>, path: &Path) -> CliResult {
     let mut files = 0;
     if live_files::is_dir(&dump.vfs, path) {
         let view = StoreView::take(&dump.vfs, path)?;
-        files += view.logs.len() as u64 + view.tables.len() as u64;
+        files += view.wals.len() as u64 + view.tables.len() as u64;
         found.extend(check_directory(&dump.vfs, &view)?);
         found.extend(view.findings);
     }
@@ -32,19 +32,19 @@ pub(super) fn check(dump: &mut Dump<'_>, path: &Path) -> CliResult {
     })?;
     files += history.links.len() as u64;
 
-    let (damaged, notices) = print(dump, found)?;
+    let (corrupt, notices) = print(dump, found)?;
     let edits = totals.edits;
-    let (verdict, damage) = match damaged {
+    let (verdict, corruption) = match corrupt {
         0 => ("intact", "no corruption".to_owned()),
         count => ("corrupt", plural(count, "problem")),
     };
     dump.out.line(format!(
-        "{verdict}: {}, {}, {damage}, {}",
+        "{verdict}: {}, {}, {corruption}, {}",
         plural(files, "file"),
         plural(edits, "edit"),
         plural(notices, "notice")
     ))?;
-    dump.out.end(dump.status, fields!(files, edits, damaged, notices))
+    dump.out.end(dump.status, fields!(files, edits, damaged: corrupt, notices))
 }
 
 /// Prints each finding once, sorted by file and offset. Returns the number of corruption findings
@@ -54,10 +54,10 @@ fn print(dump: &mut Dump<'_>, mut found: Vec<Finding>) -> CliResult<(u64, u64)> 
     let mut seen = BTreeSet::new();
     found.retain(|one| seen.insert((one.path.clone(), one.offset, one.code)));
 
-    let damaged = found.iter().filter(|one| one.is_damage()).count() as u64;
+    let corrupt = found.iter().filter(|one| one.is_corruption()).count() as u64;
     for one in &found {
         dump.add_status(finding::status(one));
         finding::print(dump.out, one)?;
     }
-    Ok((damaged, found.len() as u64 - damaged))
+    Ok((corrupt, found.len() as u64 - corrupt))
 }

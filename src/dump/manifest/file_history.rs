@@ -55,10 +55,10 @@ fn describe_event(what: &FileEventKind) -> String {
             format!("dropped from {level}{}", with(", replaced by ", into))
         }
         FileEventKind::Gone => "gone: dropped in a missing part of the history".to_owned(),
-        FileEventKind::LogBegun { size } => format!("log begun, {size} bytes"),
-        FileEventKind::LogGrown { size } => format!("log grown to {size} bytes"),
-        FileEventKind::LogEnded { end } => format!("log ends at {end:#x}"),
-        FileEventKind::LogDropped { into } => {
+        FileEventKind::WalBegun { size } => format!("log begun, {size} bytes"),
+        FileEventKind::WalGrown { size } => format!("log grown to {size} bytes"),
+        FileEventKind::WalEnded { end } => format!("log ends at {end:#x}"),
+        FileEventKind::WalDropped { into } => {
             format!("log dropped{}", with(", its content is in ", into))
         }
         FileEventKind::Manifest => "manifest begun".to_owned(),

@@ -25,7 +25,7 @@ impl FileList {
         let added = FileList {
             tables: edit.tables_added.iter().map(|(level, it)| (level.0, it.number.0)).collect(),
             extension: ".sst",
-            wals: edit.logs_added.iter().map(|log| log.number.0).collect(),
+            wals: edit.logs_added.iter().map(|wal| wal.number.0).collect(),
             ..FileList::default()
         };
         // The first edit of a manifest only repeats which WALs were dropped earlier.
@@ -34,7 +34,7 @@ impl FileList {
             tables: edit.tables_removed.iter().map(|(level, number)| (level.0, number.0)).collect(),
             extension: ".sst",
             wals: edit.logs_dropped.iter().map(|number| number.0).collect(),
-            wals_upto: if is_first { None } else { edit.logs_dropped_upto.map(|number| number.0) },
+            wals_upto: if is_first { None } else { edit.wals_dropped_upto.map(|number| number.0) },
             ..FileList::default()
         };
         [added, removed]

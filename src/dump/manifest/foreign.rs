@@ -8,7 +8,7 @@ use crate::dump::header::ForeignHeader;
 use crate::foreign::store::journal::{ForeignEdit, ForeignJournal};
 use crate::foreign::store::records::{ForeignPart, ForeignRecord};
 use crate::inspect::frames::HoleClass;
-use crate::inspect::wal::LogTotals;
+use crate::inspect::wal::WalTotals;
 use crate::inspect::{Code, Finding};
 
 /// The dump of one foreign manifest.
@@ -17,7 +17,7 @@ struct ForeignManifestDump<'a, 's> {
     edits: &'a mut EditDump<'s>,
     with_edits: bool,
     version: ForeignVersion,
-    totals: LogTotals,
+    totals: WalTotals,
 }
 
 /// Dumps the version after the requested edit, or else after the last edit. If `with_edits` is set,
@@ -35,7 +35,7 @@ pub(super) fn dump(
     edits.view.header(dump, &ForeignHeader { journal, size })?;
 
     let version = ForeignVersion::default();
-    let totals = LogTotals::default();
+    let totals = WalTotals::default();
     let mut manifest = ForeignManifestDump { journal, edits, with_edits, version, totals };
     journal.source.walk::<CommandError>(file, size, &mut |part| {
         if at == Some(manifest.version.edits) {
@@ -57,7 +57,7 @@ pub(super) fn dump(
     if at.is_none() && !version.is_partial && !is_complete {
         let what = "the manifest ends before its list of live files is complete";
         let cut = Finding::new(Code::ManifestCut, file.path(), what);
-        totals.damaged += 1;
+        totals.corrupt += 1;
         edits.view.cut(dump, &cut, size)?;
         dump.finding(Some(&Finding { is_foreign: true, ..cut }))?;
     }
@@ -65,8 +65,8 @@ pub(super) fn dump(
     if edits.shows_tree() {
         edits.view.version(dump, &version)?;
     }
-    let LogTotals { frames, torn, damaged, .. } = totals;
-    edits.end_of_file(dump, file.path(), EditCounts { edits: frames, torn, damaged })
+    let WalTotals { frames, torn, corrupt, .. } = totals;
+    edits.end_of_file(dump, file.path(), EditCounts { edits: frames, torn, corrupt })
 }
 
 impl ForeignManifestDump<'_, '_> {
@@ -85,7 +85,7 @@ impl ForeignManifestDump<'_, '_> {
         };
         self.totals.frames += 1;
         if !is_intact {
-            self.totals.damaged += 1;
+            self.totals.corrupt += 1;
             version.is_partial = true;
         }
         if !version.is_partial {
@@ -101,12 +101,13 @@ impl ForeignManifestDump<'_, '_> {
             return Ok(());
         }
         let found = (!is_intact).then(|| journal.source.unreadable(&*journal.file, record));
-        let damage = found.as_ref();
+        let corruption = found.as_ref();
         let number = (!version.is_partial).then_some(version.edits);
         let is_listed = self.with_edits;
-        self.edits
-            .view
-            .edit(dump, &ForeignEditReport { record, number, edit, family, damage, is_listed })?;
-        dump.finding(damage)
+        self.edits.view.edit(
+            dump,
+            &ForeignEditReport { record, number, edit, family, corruption, is_listed },
+        )?;
+        dump.finding(corruption)
     }
 }

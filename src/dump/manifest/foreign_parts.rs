@@ -25,7 +25,7 @@ pub(super) struct ForeignEditReport<'a> {
     pub(super) edit: Option<&'a ForeignEdit>,
     /// The name that its column family had before the edit.
     pub(super) family: Option<String>,
-    pub(super) damage: Option<&'a Finding>,
+    pub(super) corruption: Option<&'a Finding>,
     /// Whether the dump lists edits. Otherwise it has this one only because it is corrupt.
     pub(super) is_listed: bool,
 }
@@ -45,7 +45,7 @@ impl Part for ForeignEditReport<'_> {
     fn print_json(&self, dump: &mut Dump<'_>) -> CliResult<()> {
         let unreadable = ForeignEdit::default();
         let content = foreign_content(self.number, self.edit.unwrap_or(&unreadable));
-        print_record_json(dump, "edit", self.record, content, self.damage)
+        print_record_json(dump, "edit", self.record, content, self.corruption)
     }
 
     fn print_text(&self, dump: &mut Dump<'_>) -> CliResult<()> {
@@ -60,7 +60,7 @@ impl Part for ForeignEditReport<'_> {
             dump,
             self.record,
             format_args!("edit{number}  ok{family}{group}"),
-            self.damage,
+            self.corruption,
         )?;
 
         for change in foreign_changes(dump, edit) {
@@ -82,8 +82,8 @@ impl EditPart for ForeignEditReport<'_> {
         Some(EditRow { number: self.number, cells: [family, cause], files })
     }
 
-    fn damage(&self) -> Option<&Finding> {
-        self.damage
+    fn corruption(&self) -> Option<&Finding> {
+        self.corruption
     }
 }
 
@@ -98,15 +98,15 @@ impl Part for ForeignVersion {
             waiting: state.waiting(),
             next_file: state.next_file,
             last_seqno: state.last_seqno,
-            log_to_keep: state.log_to_keep,
+            log_to_keep: state.wal_to_keep,
             tables: state.families.values().map(|it| it.tables.len()).sum::<usize>(),
-            logs: state.tracked_logs.len(),
+            logs: state.tracked_wals.len(),
         ))?;
 
         for (family, content) in &state.families {
             let comparator = &content.comparator;
             dump.out.report(
-                fields!("family", family, name: &content.name, comparator, log: content.log),
+                fields!("family", family, name: &content.name, comparator, log: content.wal),
             )?;
             for (place, table) in &content.tables {
                 dump.out.report(fields!("table", family, ..table: table_fields(*place, table)))?;
@@ -122,7 +122,7 @@ impl Part for ForeignVersion {
             }
         }
 
-        for (number, upto) in &state.tracked_logs {
+        for (number, upto) in &state.tracked_wals {
             dump.out.report(fields!("log", number, upto))?;
         }
         Ok(())
@@ -143,9 +143,9 @@ impl Part for ForeignVersion {
         for (number, family) in &state.families {
             let name = &family.name;
             let order = family.comparator.as_deref().unwrap_or("unknown");
-            let log = family.log.unwrap_or(0);
+            let wal = family.wal.unwrap_or(0);
             dump.out
-                .line(format!("family {number}, {name}: order {order}, logs count from {log}"))?;
+                .line(format!("family {number}, {name}: order {order}, logs count from {wal}"))?;
 
             let mut rows = TextTable::new("level\ttable\tsize\tkeys");
             for ((level, number), table) in &family.tables {
@@ -165,7 +165,7 @@ impl Part for ForeignVersion {
             }
         }
 
-        for (number, upto) in &state.tracked_logs {
+        for (number, upto) in &state.tracked_wals {
             dump.out.line(tracked(*number, *upto))?;
         }
         Ok(())
@@ -227,7 +227,7 @@ fn likely_cause(edit: &ForeignEdit) -> &'static str {
         _ if edit.tables_added.is_empty() => "metadata",
         // A new manifest begins by listing the files that already exist.
         _ if edit.comparator.is_some() || edit.next_file.is_none() => "rollover",
-        _ if edit.log.is_some() => "flush",
+        _ if edit.wal.is_some() => "flush",
         _ => "ingest",
     }
 }
@@ -244,17 +244,17 @@ fn foreign_content(number: Option<u64>, edit: &ForeignEdit) -> impl Serialize {
         group_rest: edit.group_rest,
         id: &edit.id,
         comparator: &edit.comparator,
-        log: edit.log,
-        previous_log: edit.previous_log,
-        log_to_keep: edit.log_to_keep,
+        log: edit.wal,
+        previous_log: edit.previous_wal,
+        log_to_keep: edit.wal_to_keep,
         next_file: edit.next_file,
         last_seqno: edit.last_seqno,
         tables_removed: non_empty(edit.tables_removed.iter().map(|(level, number)| fields!(number, level))),
         tables_added: non_empty(edit.tables_added.iter().map(|(place, table)| table_fields(*place, table))),
         blobs_added: blobs(&edit.blobs_added),
         garbage: blobs(&edit.garbage),
-        logs_tracked: non_empty(edit.logs_tracked.iter().map(|(number, upto)| fields!(number, upto))),
-        logs_tracked_from: edit.logs_tracked_from,
+        logs_tracked: non_empty(edit.wals_tracked.iter().map(|(number, upto)| fields!(number, upto))),
+        logs_tracked_from: edit.wals_tracked_from,
         other_tags: non_empty(edit.other_tags.iter()),
     )
 }
@@ -278,10 +278,10 @@ fn blob_fields(number: u64, amount: BlobAmount) -> impl Serialize {
 
 fn foreign_changes(dump: &Dump<'_>, edit: &ForeignEdit) -> Vec<String> {
     let numbers = [
-        ("logs count from", edit.log),
-        ("so does log", edit.previous_log.filter(|it| *it > 0)),
-        ("logs are kept from", edit.log_to_keep),
-        ("logs are tracked from", edit.logs_tracked_from),
+        ("logs count from", edit.wal),
+        ("so does log", edit.previous_wal.filter(|it| *it > 0)),
+        ("logs are kept from", edit.wal_to_keep),
+        ("logs are tracked from", edit.wals_tracked_from),
         ("next file", edit.next_file),
         ("last seqno", edit.last_seqno),
     ];
@@ -303,7 +303,7 @@ fn foreign_changes(dump: &Dump<'_>, edit: &ForeignEdit) -> Vec<String> {
         }
     }
 
-    for (number, upto) in &edit.logs_tracked {
+    for (number, upto) in &edit.wals_tracked {
         lines.push(tracked(*number, *upto));
     }
     for (level, number) in &edit.tables_removed {

@@ -26,7 +26,7 @@ impl Part for ManifestEdit {
             synced_upto: self.synced_upto,
             edit: self.number,
             ..content: self.edit.as_ref().map(content),
-            ..damage: finding::damage(self.damage.as_ref()),
+            ..corruption: finding::corruption(self.corruption.as_ref()),
         ))
     }
 
@@ -41,8 +41,8 @@ impl Part for ManifestEdit {
             line += &format!("  {}  {}, job {}", utc(edit.time_ms), edit.reason, edit.job);
         }
         line += &format!(", synced_upto {synced_upto:#x}");
-        if let Some(damage) = &self.damage {
-            line += &format!("  {}", verdict(damage));
+        if let Some(corruption) = &self.corruption {
+            line += &format!("  {}", verdict(corruption));
         }
         dump.out.line(line)?;
 
@@ -71,8 +71,8 @@ impl EditPart for ManifestEdit {
         Some(EditRow { number: self.number, cells: [time, cause], files: FileList::of(edit) })
     }
 
-    fn damage(&self) -> Option<&Finding> {
-        self.damage.as_ref()
+    fn corruption(&self) -> Option<&Finding> {
+        self.corruption.as_ref()
     }
 }
 
@@ -92,8 +92,8 @@ impl Part for StoreVersion {
         for (level, table) in state.tables() {
             dump.out.report(fields!("table", level, ..table))?;
         }
-        for log in state.logs.values() {
-            dump.out.report(fields!("log", ..log: log.meta, end: log.end))?;
+        for wal in state.logs.values() {
+            dump.out.report(fields!("log", ..wal: wal.meta, end: wal.end))?;
         }
         Ok(())
     }
@@ -158,13 +158,13 @@ fn content(edit: &Edit) -> impl Serialize {
         lineage: edit.lineage,
         next_file: edit.next_file,
         last_seqno: edit.last_seqno,
-        logs_dropped_upto: edit.logs_dropped_upto,
-        log_synced: edit.log_synced.map(|(number, upto)| fields!(number, upto)),
+        logs_dropped_upto: edit.wals_dropped_upto,
+        log_synced: edit.wal_synced.map(|(number, upto)| fields!(number, upto)),
         counters: edit.counters,
         written: written(edit).map(|(_, _, period)| period),
         logs_added: non_empty(edit.logs_added.iter()),
-        logs_grown: non_empty(edit.logs_grown.iter().map(sized)),
-        logs_ended: non_empty(edit.logs_ended.iter().map(ended)),
+        logs_grown: non_empty(edit.wals_grown.iter().map(sized)),
+        logs_ended: non_empty(edit.wals_ended.iter().map(ended)),
         logs_dropped: non_empty(edit.logs_dropped.iter()),
         tables_removed: non_empty(tables_removed),
         tables_added: non_empty(tables_added),
@@ -189,9 +189,9 @@ pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> 
         dump.out.table(&tree)?;
     }
 
-    for (number, log) in &state.logs {
-        let end = log.end.map(|end| format!(", ends at {end:#x}")).unwrap_or_default();
-        dump.out.line(format!("log {number}, id {}, {} bytes{end}", log.meta.id, log.meta.size))?;
+    for (number, wal) in &state.logs {
+        let end = wal.end.map(|end| format!(", ends at {end:#x}")).unwrap_or_default();
+        dump.out.line(format!("log {number}, id {}, {} bytes{end}", wal.meta.id, wal.meta.size))?;
     }
     Ok(())
 }
@@ -227,19 +227,19 @@ fn changes(edit: &Edit) -> Vec<String> {
     for number in &edit.logs_dropped {
         lines.push(format!("- log {number}"));
     }
-    if let Some(number) = edit.logs_dropped_upto {
+    if let Some(number) = edit.wals_dropped_upto {
         lines.push(format!("- logs up to {number}"));
     }
-    for log in &edit.logs_added {
-        lines.push(format!("+ log {}, id {}, {} bytes", log.number, log.id, log.size));
+    for wal in &edit.logs_added {
+        lines.push(format!("+ log {}, id {}, {} bytes", wal.number, wal.id, wal.size));
     }
-    for (number, size) in &edit.logs_grown {
+    for (number, size) in &edit.wals_grown {
         lines.push(format!("log {number} grows to {size} bytes"));
     }
-    for (number, end) in &edit.logs_ended {
+    for (number, end) in &edit.wals_ended {
         lines.push(format!("log {number} ends at {end:#x}"));
     }
-    if let Some((number, upto)) = edit.log_synced {
+    if let Some((number, upto)) = edit.wal_synced {
         lines.push(format!("log {number} is synced up to {upto:#x}"));
     }
 

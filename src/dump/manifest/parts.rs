@@ -10,7 +10,7 @@ pub(super) trait EditPart: Part {
     /// Returns the row of the terminal view, unless the edit is unreadable or not listed.
     fn row(&self) -> Option<EditRow>;
 
-    fn damage(&self) -> Option<&Finding>;
+    fn corruption(&self) -> Option<&Finding>;
 }
 
 pub(super) trait VersionPart: Part {

@@ -53,12 +53,12 @@ impl FrameView for TerminalView {
     }
 
     fn header(&mut self, dump: &mut Dump<'_>, header: &dyn HeaderPart) -> CliResult<()> {
-        let FileFacts { path, size: file_size, engines, damage, .. } = header.facts();
+        let FileFacts { path, size: file_size, engines, corruption, .. } = header.facts();
         let engine = engines.as_deref().unwrap_or("BeachDB");
         let text = format!("{}: manifest of {engine}, {}", path.display(), size(file_size));
         self.title = Some(Title { text, is_foreign: engines.is_some() });
         self.first_width = 0;
-        self.finding(dump.out, damage)
+        self.finding(dump.out, corruption)
     }
 
     fn hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
@@ -73,7 +73,7 @@ impl ManifestView for TerminalView {
         if let Some(row) = edit.row() {
             self.row(dump.out, row)?;
         }
-        self.finding(dump.out, edit.damage())
+        self.finding(dump.out, edit.corruption())
     }
 
     fn cut(&mut self, dump: &mut Dump<'_>, found: &Finding, size: u64) -> CliResult<()> {
@@ -98,10 +98,10 @@ impl ManifestView for TerminalView {
         _: &mut Dump<'_>,
         path: &Path,
         _: &str,
-        damaged: u64,
+        corrupt: u64,
     ) -> CliResult<()> {
-        if damaged > 0 {
-            self.corrupt_files.push((path.to_owned(), damaged));
+        if corrupt > 0 {
+            self.corrupt_files.push((path.to_owned(), corrupt));
         }
         Ok(())
     }
@@ -115,11 +115,11 @@ impl ManifestView for TerminalView {
             text += &format!(" in {}", plural(dump.files, "manifest"));
         }
 
-        let damaged: u64 = self.corrupt_files.iter().map(|(_, count)| count).sum();
-        if damaged > 0 {
-            text += &format!(", {}", plural(damaged, "corrupt place"));
+        let corrupt: u64 = self.corrupt_files.iter().map(|(_, count)| count).sum();
+        if corrupt > 0 {
+            text += &format!(", {}", plural(corrupt, "corrupt place"));
         }
-        let (color, verdict) = dump.verdict(damaged, "no corruption");
+        let (color, verdict) = dump.verdict(corrupt, "no corruption");
         if let Some(verdict) = verdict {
             text += &format!(", {verdict}");
         }

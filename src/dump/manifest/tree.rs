@@ -87,7 +87,7 @@ pub(super) fn diff(dump: &mut Dump<'_>, target: &Path, from: u64, to: u64) -> Cl
         count += 1;
         table_change(dump, "added", *level, None, table)?;
     }
-    count += log_changes(dump, &before, &after)?;
+    count += wal_changes(dump, &before, &after)?;
 
     let was = sums(&before);
     let is = sums(&after);
@@ -150,7 +150,7 @@ fn read<const N: usize>(
 pub(super) fn no_such_edit(at: Option<u64>) -> CommandError {
     match at {
         Some(at) => CommandError::Usage(format!("the history has no readable edit {at}")),
-        None => CommandError::Damaged("the history has no readable edit".to_owned()),
+        None => CommandError::Corrupt("the history has no readable edit".to_owned()),
     }
 }
 
@@ -176,15 +176,15 @@ fn table_change(
 }
 
 /// Prints the WAL files that were removed or added, and returns how many there are.
-fn log_changes(dump: &mut Dump<'_>, before: &State, after: &State) -> CliResult<u64> {
+fn wal_changes(dump: &mut Dump<'_>, before: &State, after: &State) -> CliResult<u64> {
     let mut count = 0;
-    let gone = before.logs.keys().filter(|log| !after.logs.contains_key(log));
-    let new = after.logs.keys().filter(|log| !before.logs.contains_key(log));
-    let gone = gone.map(|log| ("log_removed", "-", log));
-    for (kind, sign, log) in gone.chain(new.map(|log| ("log_added", "+", log))) {
+    let gone = before.logs.keys().filter(|wal| !after.logs.contains_key(wal));
+    let new = after.logs.keys().filter(|wal| !before.logs.contains_key(wal));
+    let gone = gone.map(|wal| ("log_removed", "-", wal));
+    for (kind, sign, wal) in gone.chain(new.map(|wal| ("log_added", "+", wal))) {
         count += 1;
-        dump.out.report(fields!("change", what: kind, number: log))?;
-        dump.out.line(format!("{sign} log {log}"))?;
+        dump.out.report(fields!("change", what: kind, number: wal))?;
+        dump.out.line(format!("{sign} log {wal}"))?;
     }
     Ok(count)
 }

@@ -37,9 +37,9 @@ pub(super) trait ManifestView: FrameView {
         dump: &mut Dump<'_>,
         path: &Path,
         edits: &str,
-        damaged: u64,
+        corrupt: u64,
     ) -> CliResult<()> {
-        dump.end_of_file(path, edits, damaged)
+        dump.end_of_file(path, edits, corrupt)
     }
 
     /// Sums up all manifests. `edits` counts their edits in words.

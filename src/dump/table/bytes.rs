@@ -27,7 +27,7 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf], hex: Option<HexLayou
                 if region.purpose == Purpose::Unexplained {
                     unexplained += region.size;
                     is_intact = false;
-                    dump.add_status(Status::Damage);
+                    dump.add_status(Status::Corruption);
                 }
             }
 
@@ -49,8 +49,8 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf], hex: Option<HexLayou
             /* with_entries */ false,
             &mut |item| dump.finding(item.finding()),
         )?;
-        dump.report_corrupt_file(file.path(), totals.damaged);
-        Ok(is_intact && totals.damaged == 0)
+        dump.report_corrupt_file(file.path(), totals.corrupt);
+        Ok(is_intact && totals.corrupt == 0)
     })?;
     dump.end(fields!(regions, unexplained_bytes: unexplained))
 }

@@ -20,7 +20,7 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     }
 
     let others = open_all(&dump, paths);
-    let mut damaged = 0;
+    let mut corrupt = 0;
     let mut fixable = 0;
     let mut written = None;
     dump.tables(paths, |dump, table| {
@@ -33,7 +33,7 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
             doctor::doctor(file, &other_tables)?
         };
 
-        for notice in diagnoses.extract_if(.., |it| !it.finding.is_damage()) {
+        for notice in diagnoses.extract_if(.., |it| !it.finding.is_corruption()) {
             dump.out.warn(&notice.finding);
         }
         for diagnosis in &mut diagnoses {
@@ -45,7 +45,7 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
         }
 
         let patched = diagnoses.iter().filter(|diagnosis| diagnosis.cure.is_some()).count();
-        damaged += diagnoses.len() as u64;
+        corrupt += diagnoses.len() as u64;
         fixable += patched as u64;
         let path = file.path().display();
         let problems = plural(diagnoses.len() as u64, "problem");
@@ -64,7 +64,7 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     if written.is_some_and(|left| left > 0) {
         dump.add_status(Status::Losses);
     }
-    dump.end(fields!(damaged, mendable: fixable, left: written))
+    dump.end(fields!(damaged: corrupt, mendable: fixable, left: written))
 }
 
 /// Opens all SSTables at the paths. Skips any SSTable that cannot be opened, because the dump

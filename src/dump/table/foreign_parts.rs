@@ -64,8 +64,8 @@ impl Part for HeadPart<'_> {
         ))?;
 
         for (handle, name) in self.meta_blocks() {
-            let is_damaged = findings.iter().any(|it| it.offset == Some(handle.offset));
-            dump.out.line(place(handle, name, is_damaged))?;
+            let is_corrupt = findings.iter().any(|it| it.offset == Some(handle.offset));
+            dump.out.line(place(handle, name, is_corrupt))?;
             for (name, value, number) in self.properties_in(handle) {
                 match number {
                     Some(number) => dump.out.line(format!("    {name} {number}"))?,
@@ -155,7 +155,7 @@ impl Part for BlockPart<'_> {
             entries: bounds.as_ref().map(|_| entries),
             first: bounds.as_ref().map(|it| ByteString(&it[0].0)),
             last: bounds.as_ref().map(|it| ByteString(&it[1].0)),
-            ..damage: finding::damage(findings.first()),
+            ..corruption: finding::corruption(findings.first()),
         ))
     }
 
@@ -204,7 +204,7 @@ pub(super) fn block_name(position: Option<u64>) -> String {
     position.map_or("range deletions".to_owned(), |it| format!("block {it}"))
 }
 
-fn place(handle: ForeignHandle, name: &str, is_damaged: bool) -> String {
-    let verdict = if is_damaged { "CORRUPT" } else { "ok" };
+fn place(handle: ForeignHandle, name: &str, is_corrupt: bool) -> String {
+    let verdict = if is_corrupt { "CORRUPT" } else { "ok" };
     format!("{:#010x} {:>8} {name:<11} {verdict}", handle.offset, handle.size)
 }

@@ -78,11 +78,11 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
     };
 
     let found = if totals.versions > 0 { Status::Done } else { Status::Negative };
-    let damage = if totals.damaged > 0 { Status::Damage } else { Status::Done };
+    let corruption = if totals.corrupt > 0 { Status::Corruption } else { Status::Done };
     if !dump.is_incomplete {
         dump.out.summary(totals)?;
     }
-    Ok(dump.status.combine(found).combine(damage))
+    Ok(dump.status.combine(found).combine(corruption))
 }
 
 fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals> {
@@ -100,7 +100,7 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals
         let totals = in_table(dump, table, user)?;
         all.versions += totals.versions;
         all.blocks += totals.blocks;
-        all.damaged += totals.damaged;
+        all.corrupt += totals.corrupt;
         all.false_positive |= totals.false_positive;
         Ok(true)
     })?;
@@ -174,8 +174,8 @@ fn in_foreign_table(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> Cl
         }
         ForeignItem::Entry(it) => print_version(dump, it.position, None, &Entry::from(it)),
     })?;
-    let TableTotals { entries: versions, blocks, damaged, .. } = totals;
-    Ok(GetTotals { versions, blocks, damaged, false_positive: false })
+    let TableTotals { entries: versions, blocks, corrupt, .. } = totals;
+    Ok(GetTotals { versions, blocks, corrupt, false_positive: false })
 }
 
 fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
@@ -199,7 +199,7 @@ fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
         GetItem::Version { entry, offset, found } => {
             print_version(dump, *entry, *offset, &Entry::from(*found))
         }
-        GetItem::Damage(found) => {
+        GetItem::Corruption(found) => {
             dump.finding(Some(found))?;
             dump.out.line(format!("{}{}", verdict(found), affected_keys(dump, found)))
         }

@@ -34,19 +34,19 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
     let mut counts = Histogram::default();
     let mut largest = LargestValues::default();
     let mut entries = 0;
-    let mut damaged = 0;
+    let mut corrupt = 0;
     dump.tables(paths, |dump, TableFile { file, level, is_foreign }| {
         let count = if *is_foreign { count_foreign } else { count_native };
         let totals = count(dump, file, *level, &mut counts, &mut largest, prefix_size)?;
         entries += totals.entries;
-        damaged += totals.damaged;
-        if totals.damaged > 0 {
+        corrupt += totals.corrupt;
+        if totals.corrupt > 0 {
             let path = file.path().display();
-            let places = plural(totals.damaged, "corrupt place");
+            let places = plural(totals.corrupt, "corrupt place");
             let command = ShellCommand::new("beach-sstDump").path(file.path());
             dump.out.error(format!("{path} has {places}; run: {command}"));
         }
-        Ok(totals.damaged == 0)
+        Ok(totals.corrupt == 0)
     })?;
 
     for (name, title, sizes) in [
@@ -62,7 +62,7 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
         entries,
         prefixes: counts.prefixes.len(),
         other_prefixes_entries: counts.other_prefixes,
-        damaged,
+        damaged: corrupt,
     ))
 }
 

@@ -18,7 +18,7 @@ pub(super) struct NativePart<'a> {
     pub(super) item: &'a TableItem<'a>,
     /// The offset of the last reported corruption. A part that starts at the same offset is the corrupt
     /// part, which the reader has corrected in memory.
-    pub(super) last_damage_offset: Option<u64>,
+    pub(super) last_corruption_offset: Option<u64>,
 }
 
 impl Part for NativePart<'_> {
@@ -34,7 +34,7 @@ impl Part for NativePart<'_> {
                     format_version: report.footer.map(|footer| footer.version),
                     id: report.footer.map(|footer| footer.id),
                     keyspace_names: dump.legend_field(),
-                    ..damage: finding::damage(report.damage.as_ref()),
+                    ..corruption: finding::corruption(report.corruption.as_ref()),
                 ))?;
                 dump.is_legend_due = false;
                 Ok(())
@@ -60,11 +60,11 @@ impl Part for NativePart<'_> {
                 entries: block.bounds.as_ref().map(|_| block.entries),
                 first: block.bounds.as_ref().map(|(first, _)| first),
                 last: block.bounds.as_ref().map(|(_, last)| last),
-                ..damage: finding::damage(block.damage.as_ref()),
+                ..corruption: finding::corruption(block.corruption.as_ref()),
             )),
-            TableItem::Damage(damage) => {
-                let offset = damage.offset.unwrap_or_default();
-                dump.out.report(fields!("damage", offset, detail: damage.detail()))
+            TableItem::Corruption(corruption) => {
+                let offset = corruption.offset.unwrap_or_default();
+                dump.out.report(fields!("damage", offset, detail: corruption.detail()))
             }
             TableItem::Entry(_) => Ok(()),
         }
@@ -92,10 +92,10 @@ impl Part for NativePart<'_> {
                 dump.out.line(format!("{}  {parts} of the index", self.place(*handle, "root")))
             }
             TableItem::Block(block) => print_block(dump, block),
-            TableItem::Damage(damage) => {
-                let offset = damage.offset.unwrap_or_default();
-                let keys = affected_keys(dump, damage);
-                dump.out.line(format!("{offset:#010x} {}{keys}", verdict(damage)))
+            TableItem::Corruption(corruption) => {
+                let offset = corruption.offset.unwrap_or_default();
+                let keys = affected_keys(dump, corruption);
+                dump.out.line(format!("{offset:#010x} {}{keys}", verdict(corruption)))
             }
             TableItem::Entry(_) => Ok(()),
         }
@@ -115,7 +115,7 @@ impl TablePart for NativePart<'_> {
 impl NativePart<'_> {
     /// Formats the start of the line for an intact or corrected part: offset, size, name and verdict.
     fn place(&self, handle: Handle, name: &str) -> String {
-        let is_corrected = self.last_damage_offset == Some(handle.offset);
+        let is_corrected = self.last_corruption_offset == Some(handle.offset);
         let verdict = if is_corrected { "corrected in memory" } else { "ok" };
         format!("{:#010x} {:>8} {name:<11} {verdict}", handle.offset, handle.size)
     }
@@ -127,7 +127,7 @@ fn print_footer(dump: &mut Dump<'_>, report: &FooterReport) -> CliResult<()> {
     dump.out.line(format!("{}: table{what}, {size} bytes", path.display()))?;
     dump.print_legend()?;
 
-    let verdict = report.damage.as_ref().map_or("ok".to_owned(), verdict);
+    let verdict = report.corruption.as_ref().map_or("ok".to_owned(), verdict);
     dump.out.line(format!("{offset:#010x} {:>8} footer      {verdict}", report.end - offset))
 }
 
@@ -177,7 +177,7 @@ fn filter_text(filter: &Filter) -> String {
 }
 
 fn print_block(dump: &mut Dump<'_>, block: &BlockReport) -> CliResult<()> {
-    let Some(found) = &block.damage else {
+    let Some(found) = &block.corruption else {
         return dump.out.encoded_line_with(|line, out| block_into(line, out, block));
     };
 
@@ -191,7 +191,7 @@ fn print_block(dump: &mut Dump<'_>, block: &BlockReport) -> CliResult<()> {
 /// Appends the line of a data block, without its finding.
 fn block_into(line: &mut Vec<u8>, out: &Output, block: &BlockReport) {
     let BlockReport { position, handle, .. } = block;
-    let verdict = if block.damage.is_some() { "CORRUPT" } else { "ok" };
+    let verdict = if block.corruption.is_some() { "CORRUPT" } else { "ok" };
     // Writing to memory cannot fail.
     let _ =
         write!(line, "{:#010x} {:>8} block {position:<5} {verdict}", handle.offset, handle.size);

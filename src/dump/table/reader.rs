@@ -32,7 +32,7 @@ pub(super) fn dump(
             let totals = read(dump, table, &mut filter, view)?;
             view.end_of_file(dump, table, &totals)?;
             all.add(&totals);
-            Ok(totals.read.damaged == 0)
+            Ok(totals.read.corrupt == 0)
         })?;
 
         let is_empty = !dump.is_incomplete && dump.files == files_before;
@@ -46,7 +46,7 @@ pub(super) fn dump(
         blocks: all.read.blocks,
         entries: all.read.entries,
         tombstones: all.read.tombstones,
-        damaged: all.read.damaged,
+        damaged: all.read.corrupt,
         shown: selection.is_given.then_some(all.shown),
         unchecked_bytes: selection.is_given.then_some(all.unchecked),
     ))
@@ -79,15 +79,15 @@ pub(super) fn read(
             }
         })
     } else {
-        let mut last_damage_offset = None;
+        let mut last_corruption_offset = None;
         filter.read(&*table.file, with_entries, &mut |item| {
             match &item {
                 TableItem::Entry(entry) => return view.entry(dump, &Entry::from(*entry)),
                 TableItem::Block(block) => progress.set(block.handle.offset),
-                TableItem::Damage(found) => last_damage_offset = found.offset,
+                TableItem::Corruption(found) => last_corruption_offset = found.offset,
                 _ => {}
             }
-            report(dump, view, table, &NativePart { item: &item, last_damage_offset })
+            report(dump, view, table, &NativePart { item: &item, last_corruption_offset })
         })
     };
     drop(progress);

@@ -80,7 +80,7 @@ impl TableSummary {
             self.keys = self.recorded_keys.take();
         }
         if let Some(head) = self.foreign_head.take() {
-            self.describe_foreign(&head, self.data_end, totals.damaged == 0);
+            self.describe_foreign(&head, self.data_end, totals.corrupt == 0);
         }
     }
 
@@ -113,7 +113,7 @@ impl TableSummary {
                     self.extend_keys(first, last);
                 }
             }
-            TableItem::Entry(_) | TableItem::Index(..) | TableItem::Damage(_) => {}
+            TableItem::Entry(_) | TableItem::Index(..) | TableItem::Corruption(_) => {}
         }
     }
 

@@ -53,7 +53,7 @@ impl FileTotals {
         self.read.blocks += file.read.blocks;
         self.read.entries += file.read.entries;
         self.read.tombstones += file.read.tombstones;
-        self.read.damaged += file.read.damaged;
+        self.read.corrupt += file.read.corrupt;
         self.shown += file.shown;
         self.unchecked += file.unchecked;
     }
@@ -91,7 +91,7 @@ pub(super) trait TableView {
         table: &TableFile,
         totals: &FileTotals,
     ) -> CliResult<()> {
-        dump.report_corrupt_file(table.file.path(), totals.read.damaged);
+        dump.report_corrupt_file(table.file.path(), totals.read.corrupt);
         Ok(())
     }
 
@@ -109,15 +109,15 @@ pub(super) trait TableView {
 const INTACT: &str = "no corruption found";
 
 /// Returns the color and the text of the verdict on a dump with this many corrupt places.
-fn verdict(dump: &Dump<'_>, damaged: u64) -> (Style, String) {
-    let (color, text) = dump.verdict(damaged, INTACT);
-    let places = (damaged > 0).then(|| corruption_text(damaged));
+fn verdict(dump: &Dump<'_>, corrupt: u64) -> (Style, String) {
+    let (color, text) = dump.verdict(corrupt, INTACT);
+    let places = (corrupt > 0).then(|| corruption_text(corrupt));
     let parts: Vec<String> = places.into_iter().chain(text.map(str::to_owned)).collect();
     (color, parts.join(", "))
 }
 
-fn corruption_text(damaged: u64) -> String {
-    format!("corruption in {}", plural(damaged, "place"))
+fn corruption_text(corrupt: u64) -> String {
+    format!("corruption in {}", plural(corrupt, "place"))
 }
 
 /// Gives the output the keyspace names of the store that is, or contains, the path.

@@ -20,7 +20,7 @@ impl FrameView for JsonView {
             offset,
             size,
             class,
-            damaged: hole.is_damage(),
+            damaged: hole.is_corruption(),
             code: finding.code.id(),
             detail: finding.detail(),
             flipped_offset: flipped.map(|(offset, _)| offset),
@@ -40,8 +40,8 @@ impl FrameView for JsonView {
         dump: &mut Dump<'_>,
         offset: u64,
         size: u64,
-        log: Option<u32>,
+        wal: Option<u32>,
     ) -> CliResult<()> {
-        dump.out.report(fields!("remains", offset, size, log))
+        dump.out.report(fields!("remains", offset, size, log: wal))
     }
 }

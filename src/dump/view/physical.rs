@@ -29,10 +29,10 @@ impl FrameView for PhysicalView {
         dump: &mut Dump<'_>,
         offset: u64,
         size: u64,
-        log: Option<u32>,
+        wal: Option<u32>,
     ) -> CliResult<()> {
-        let what = match log {
-            Some(log) => format!("log {log}, which had this file before"),
+        let what = match wal {
+            Some(wal) => format!("log {wal}, which had this file before"),
             None => "an earlier use of the file, or a crash".to_owned(),
         };
         dump.out.line(format!("{offset:#010x} {size:>8} left by {what}"))

@@ -6,30 +6,30 @@ use crate::cli::{CliResult, Status};
 use crate::dump::Dump;
 use crate::dump::hex_dump::HexLayout;
 use crate::inspect::frames::{self, FileExpectation};
-use crate::inspect::wal::read_log;
+use crate::inspect::wal::read_wal;
 use crate::inspect::{FileKind, FileWindow};
 use crate::vfs::File;
 
 pub(super) fn hex(mut dump: Dump<'_>, paths: &[PathBuf], layout: HexLayout) -> CliResult {
     dump.dump_paths(
         paths,
-        |live| Ok(live.logs),
-        |dump: &mut Dump<'_>, file: &dyn File, expect| dump_log(dump, file, expect, layout),
+        |live| Ok(live.wals),
+        |dump: &mut Dump<'_>, file: &dyn File, expect| dump_wal(dump, file, expect, layout),
     )?;
     Ok(dump.status)
 }
 
 /// Dumps one WAL, and returns whether it is intact.
-fn dump_log(
+fn dump_wal(
     dump: &mut Dump<'_>,
     file: &dyn File,
     expect: FileExpectation,
     layout: HexLayout,
 ) -> CliResult<bool> {
     // Some corruption, such as a wrong sequence number, belongs to no single field.
-    let totals = read_log(file, &expect, &mut |item| -> CliResult<()> {
-        if let Some(found) = item.finding().filter(|found| found.is_damage()) {
-            dump.add_status(Status::Damage);
+    let totals = read_wal(file, &expect, &mut |item| -> CliResult<()> {
+        if let Some(found) = item.finding().filter(|found| found.is_corruption()) {
+            dump.add_status(Status::Corruption);
             dump.out.error(found);
         }
         Ok(())
@@ -45,5 +45,5 @@ fn dump_log(
         }
         layout.print_from_file(&mut window, &region, dump.out)
     })?;
-    Ok(totals.damaged == 0)
+    Ok(totals.corrupt == 0)
 }

@@ -7,14 +7,14 @@ use super::keyspace_names::KeyspaceNames;
 use super::operation::Operation;
 use super::stats::OpStats;
 use crate::cli::CliResult;
-use crate::cli::args::{LogWindow, OpKind};
+use crate::cli::args::{OpKind, WalWindow};
 use crate::dump::Dump;
 use crate::dump::selection::Selection;
 use crate::foreign::store::journal::ForeignState;
 use crate::foreign::store::resolve::{Resolved, ResolvedItem};
 use crate::inspect::Period;
 use crate::inspect::ingests::Ingest;
-use crate::inspect::wal::{LogFrame, LogItem, LogRecord};
+use crate::inspect::wal::{WalFrame, WalItem, WalRecord};
 use crate::{Keyspace, SeqNo};
 
 /// Whether a frame is shown.
@@ -84,7 +84,7 @@ impl Quota {
 /// The conditions of the command line that an operation must meet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Criteria {
-    pub(super) window: LogWindow,
+    pub(super) window: WalWindow,
     pub(super) selection: Selection,
 }
 
@@ -119,7 +119,7 @@ impl RecordFilter {
     }
 
     pub(super) fn is_active(&self) -> bool {
-        self.criteria.window != LogWindow::default() || self.selects_ops()
+        self.criteria.window != WalWindow::default() || self.selects_ops()
     }
 
     /// Returns the number of operations shown, or `None` if no filter is active.
@@ -140,15 +140,15 @@ impl RecordFilter {
     }
 
     /// Takes note of an item of a BeachDB WAL, and returns whether it is shown.
-    pub(super) fn item(&mut self, item: &LogItem<'_>) -> Shown {
+    pub(super) fn item(&mut self, item: &WalItem<'_>) -> Shown {
         match item {
-            LogItem::Header(header) => {
+            WalItem::Header(header) => {
                 self.names.begin_file(header);
                 self.begin_file(&header.path);
             }
-            LogItem::Hole(_) => self.has_hole = true,
-            LogItem::Unused { .. } => {}
-            LogItem::Frame(frame) => {
+            WalItem::Hole(_) => self.has_hole = true,
+            WalItem::Unused { .. } => {}
+            WalItem::Frame(frame) => {
                 let shown = self.frame(frame);
                 return if frame.finding.is_some() { Shown::Yes } else { shown };
             }
@@ -156,10 +156,10 @@ impl RecordFilter {
         Shown::Yes
     }
 
-    fn frame(&mut self, frame: &LogFrame<'_>) -> Shown {
+    fn frame(&mut self, frame: &WalFrame<'_>) -> Shown {
         let window = self.criteria.window;
         let is_in_window = match &frame.content {
-            LogRecord::Batch(payload, count) => {
+            WalRecord::Batch(payload, count) => {
                 for (_, op) in frame.content.ops() {
                     self.names.learn(op);
                 }
@@ -175,10 +175,10 @@ impl RecordFilter {
                 }
                 is_in_window
             }
-            LogRecord::Time(mark) => {
+            WalRecord::Time(mark) => {
                 window.overlaps(mark.first, mark.first, Some(Period::of_mark(mark.time_ms)))
             }
-            LogRecord::Gap(_) => {
+            WalRecord::Gap(_) => {
                 self.has_hole = true;
                 return Shown::Yes;
             }

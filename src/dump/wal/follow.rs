@@ -6,17 +6,17 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::reader::{LogReader, read_ingests};
+use super::reader::{WalReader, read_ingests};
 use super::view::Summary;
 use super::window::StoreHistory;
 use crate::cli::args::WalArgs;
 use crate::cli::{CliResult, CommandError, Output, fields};
 use crate::dump::Dump;
-use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
+use crate::inspect::follow::{Follower, has_frame, next_wal, open_wal};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::ingests::manifest_stamp;
 use crate::inspect::live_files;
-use crate::inspect::wal::{LogItem, LogTotals};
+use crate::inspect::wal::{WalItem, WalTotals};
 use crate::vfs::open_if_exists;
 use crate::{Error, FileNumber, SeqNo};
 
@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) fn follow(
     args: &WalArgs,
     path: &Path,
-    reader: &mut LogReader,
+    reader: &mut WalReader,
     out: &mut Output,
 ) -> CliResult {
     let dump = Dump::new(out);
@@ -35,8 +35,8 @@ pub(super) fn follow(
         following.reader.view.begin_path(&mut following.dump, path);
         following.store(args, path)?;
     } else {
-        let expect = following.dump.recorded_log(path);
-        following.log(path, expect, None)?;
+        let expect = following.dump.recorded_wal(path);
+        following.wal(path, expect, None)?;
     }
 
     let Following { mut dump, reader, .. } = following;
@@ -47,7 +47,7 @@ pub(super) fn follow(
 
 struct Following<'a, 'o> {
     dump: Dump<'o>,
-    reader: &'a mut LogReader,
+    reader: &'a mut WalReader,
     /// Whether the next poll skips intact frames. With `--tail`, this is true for the first poll,
     /// so that the existing content is not printed.
     skips_existing: bool,
@@ -60,19 +60,19 @@ impl Following<'_, '_> {
     /// a signal, or `--limit`.
     fn store(&mut self, args: &WalArgs, dir: &Path) -> CliResult<()> {
         let live = live_files::live(&self.dump.vfs, dir)?;
-        for found in live.findings.iter().filter(|found| found.is_damage()) {
+        for found in live.findings.iter().filter(|found| found.is_corruption()) {
             self.dump.out.error(format!("{found}; selecting files by name instead"));
         }
 
-        let start = if args.tail { live.logs.last() } else { live.logs.first() };
+        let start = if args.tail { live.wals.last() } else { live.wals.first() };
         let Some((mut path, mut expect)) = start.cloned() else {
             let detail = "it has no WAL file".to_owned();
             return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
         };
 
         let manifest = live.manifest.as_deref().map(live_files::number_of).unwrap_or_default();
-        if args.wants_old_logs() {
-            let history = args.window.logs(dir, StoreHistory::read(dir)?, &mut self.dump)?;
+        if args.wants_old_wals() {
+            let history = args.window.wals(dir, StoreHistory::read(dir)?, &mut self.dump)?;
             if args.asks_for_history()
                 && let Some(gap) = history.gap
             {
@@ -85,10 +85,10 @@ impl Following<'_, '_> {
                 /* with_old */ true,
                 args.tail,
             );
-            for past in &history.logs {
-                let log = &past.log;
-                if log.number < live_files::number_of(&path) {
-                    self.reader.log(&mut self.dump, &*log.file, &log.expect)?;
+            for past in &history.wals {
+                let wal = &past.wal;
+                if wal.number < live_files::number_of(&path) {
+                    self.reader.wal(&mut self.dump, &*wal.file, &wal.expect)?;
                 }
             }
         } else {
@@ -103,22 +103,22 @@ impl Following<'_, '_> {
 
         let mut read_upto = live.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
         loop {
-            let last = match self.log(&path, expect, Some(dir)) {
+            let last = match self.wal(&path, expect, Some(dir)) {
                 // A flush has removed this WAL since the directory was listed.
-                Err(CommandError::Engine(error)) if error.is_not_found() => LogTotals::default(),
+                Err(CommandError::Engine(error)) if error.is_not_found() => WalTotals::default(),
                 last => last?,
             };
             if self.reader.filter.quota.is_used_up() {
                 return Ok(());
             }
-            let Some(next) = next_log(&self.dump.vfs, dir, &path)? else {
+            let Some(next) = next_wal(&self.dump.vfs, dir, &path)? else {
                 return Err(Error::Moved { path }.into());
             };
 
             // A store removes its oldest WALs first, so none can be missing while this one exists.
             read_upto = read_upto.max(last.last_seqno.unwrap_or_default());
-            if open_log(&self.dump.vfs, &path).is_err() {
-                self.reader.expect_missed_logs(read_upto);
+            if open_wal(&self.dump.vfs, &path).is_err() {
+                self.reader.expect_missed_wals(read_upto);
             }
             path = next;
 
@@ -130,24 +130,24 @@ impl Following<'_, '_> {
             } else {
                 None
             };
-            let end = live.logs.iter().find(|(log, _)| *log == path).and_then(|(_, it)| it.end);
+            let end = live.wals.iter().find(|(wal, _)| *wal == path).and_then(|(_, it)| it.end);
             expect = FileExpectation { first_seqno, end, ..FileExpectation::default() };
         }
     }
 
     /// Follows one WAL file until it stops growing.
-    fn log(
+    fn wal(
         &mut self,
         path: &Path,
         expect: FileExpectation,
         dir: Option<&Path>,
-    ) -> CliResult<LogTotals> {
-        let file = open_log(&self.dump.vfs, path)?;
+    ) -> CliResult<WalTotals> {
+        let file = open_wal(&self.dump.vfs, path)?;
         let mut follower = Follower::begin(&*file, &expect);
         loop {
             let skips = std::mem::take(&mut self.skips_existing);
             let polled = follower.poll::<CommandError>(&mut |item| match item {
-                LogItem::Frame(frame) if skips && frame.finding.is_none() => {
+                WalItem::Frame(frame) if skips && frame.finding.is_none() => {
                     self.reader.skip(&frame);
                     Ok(())
                 }
@@ -197,16 +197,16 @@ impl Following<'_, '_> {
         let totals = follower.totals();
         self.reader.end_of_file(&mut self.dump, path, &totals)?;
         self.dump.out.flush_stdout()?;
-        self.dump.count_file(totals.damaged == 0);
+        self.dump.count_file(totals.corrupt == 0);
         Ok(totals)
     }
 
     /// Whether this WAL file has stopped growing: its last frame marks its end, or its successor
     /// has frames.
-    fn is_complete(&self, log: &Follower<'_>, path: &Path, dir: Option<&Path>) -> CliResult<bool> {
-        let Some(dir) = dir else { return Ok(log.is_ended()) };
-        let Some(next) = next_log(&self.dump.vfs, dir, path)? else { return Ok(false) };
-        if log.is_ended() {
+    fn is_complete(&self, wal: &Follower<'_>, path: &Path, dir: Option<&Path>) -> CliResult<bool> {
+        let Some(dir) = dir else { return Ok(wal.is_ended()) };
+        let Some(next) = next_wal(&self.dump.vfs, dir, path)? else { return Ok(false) };
+        if wal.is_ended() {
             return Ok(true);
         }
         let Some(file) = open_if_exists(&self.dump.vfs, &next)? else { return Ok(false) };

@@ -2,7 +2,7 @@
 
 use super::frame::{ForeignContent, ForeignFrame};
 use super::operation::Operation;
-use super::reader::LogReader;
+use super::reader::WalReader;
 use super::view::Marker;
 use crate::SeqNo;
 use crate::cli::{CliResult, CommandError, Output};
@@ -12,16 +12,16 @@ use crate::foreign::store::journal::{
     self, BatchItem, ForeignBatch, ForeignJournal, ForeignState, PieceRole,
 };
 use crate::foreign::store::records::{ForeignPart, ForeignRecord};
-use crate::foreign::store::resolve::{LogResolver, OpenTransactions, Resolved, ResolvedItem};
+use crate::foreign::store::resolve::{OpenTransactions, Resolved, ResolvedItem, WalResolver};
 use crate::inspect::frames::{Hole, HoleClass};
-use crate::inspect::wal::LogTotals;
+use crate::inspect::wal::WalTotals;
 
 /// The dump of one foreign WAL file.
 struct ForeignLogDump<'a> {
     journal: &'a ForeignJournal,
     state: Option<&'a ForeignState>,
-    reader: &'a mut LogReader,
-    totals: LogTotals,
+    reader: &'a mut WalReader,
+    totals: WalTotals,
     /// A corrupt region that has not been reported yet, because the report needs the sequence number
     /// of the next batch.
     hole: Option<Box<Hole>>,
@@ -33,42 +33,42 @@ pub(super) fn dump(
     dump: &mut Dump<'_>,
     journal: &ForeignJournal,
     state: Option<&ForeignState>,
-    reader: &mut LogReader,
+    reader: &mut WalReader,
     open: &mut OpenTransactions,
 ) -> CliResult<bool> {
-    let mut resolver = LogResolver::new(journal, state, open);
+    let mut resolver = WalResolver::new(journal, state, open);
     reader.filter.begin_file(journal.file.path());
     // This makes the keyspace known even if the WAL has no operations.
     reader.filter.criteria.selection.foreign_keys(state);
     let size = journal.file.size()?;
     reader.view.header(dump, &ForeignHeader { journal, size })?;
 
-    let totals = LogTotals::default();
-    let mut log = ForeignLogDump { journal, state, reader, totals, hole: None, has_warned: false };
+    let totals = WalTotals::default();
+    let mut wal = ForeignLogDump { journal, state, reader, totals, hole: None, has_warned: false };
     let mut bar = dump.out.reading_bar("dump", Some(size));
     let walked = journal.source.walk::<CommandError>(&*journal.file, size, &mut |part| {
         if let ForeignPart::Record(record) = &part {
             bar.set(record.offset);
-            return log.record(dump, record, &mut resolver);
+            return wal.record(dump, record, &mut resolver);
         }
-        log.report_pending_hole(dump, None)?;
+        wal.report_pending_hole(dump, None)?;
         match part {
             ForeignPart::Remark(role, record) => {
                 resolver.control_record(role, record.bytes);
-                log.control_record(dump, role, &record)?;
+                wal.control_record(dump, role, &record)?;
             }
-            ForeignPart::Hole(hole) if hole.class != HoleClass::FlippedBit => log.hole = Some(hole),
-            part => log.non_record(dump, &part)?,
+            ForeignPart::Hole(hole) if hole.class != HoleClass::FlippedBit => wal.hole = Some(hole),
+            part => wal.non_record(dump, &part)?,
         }
         Ok(())
     });
     drop(bar);
 
-    log.reader.view.flush(dump.out)?;
+    wal.reader.view.flush(dump.out)?;
     walked?;
-    log.report_pending_hole(dump, None)?;
-    log.reader.end_of_file(dump, journal.file.path(), &log.totals)?;
-    Ok(log.totals.damaged == 0)
+    wal.report_pending_hole(dump, None)?;
+    wal.reader.end_of_file(dump, journal.file.path(), &wal.totals)?;
+    Ok(wal.totals.corrupt == 0)
 }
 
 impl ForeignLogDump<'_> {
@@ -109,10 +109,10 @@ impl ForeignLogDump<'_> {
                 ("setup", format!("keys end with a time: {}", sizes.collect::<Vec<_>>().join(", ")))
             }
             PieceRole::Previous => {
-                let [log, size, last] = journal::previous_log(record.bytes).unwrap_or_default();
+                let [wal, size, last] = journal::previous_wal(record.bytes).unwrap_or_default();
                 (
                     "setup",
-                    format!("follows log {log}, which has {size} bytes and ends with seqno {last}"),
+                    format!("follows log {wal}, which has {size} bytes and ends with seqno {last}"),
                 )
             }
             PieceRole::End => ("end", "the log was closed".to_owned()),
@@ -126,7 +126,7 @@ impl ForeignLogDump<'_> {
         &mut self,
         dump: &mut Dump<'_>,
         record: &ForeignRecord<'_>,
-        resolver: &mut LogResolver<'_>,
+        resolver: &mut WalResolver<'_>,
     ) -> CliResult<()> {
         let journal = self.journal;
         let batch = journal.decode(|engine| ForeignBatch::decode(engine, record.bytes))?;
@@ -134,7 +134,7 @@ impl ForeignLogDump<'_> {
 
         self.totals.frames += 1;
         let Some(batch) = batch else {
-            self.totals.damaged += 1;
+            self.totals.corrupt += 1;
             let found = journal.source.unreadable(&*journal.file, record);
             let content = ForeignContent::Unreadable(&found);
             self.reader.view.frame(dump, &ForeignFrame { record, content })?;
@@ -146,7 +146,7 @@ impl ForeignLogDump<'_> {
 
         // With a selection, the batch is announced only before the first item that is shown.
         let mut unannounced = Some(ForeignContent::Batch { seqno: batch.first, ops });
-        let mut announce = |dump: &mut Dump<'_>, reader: &mut LogReader| {
+        let mut announce = |dump: &mut Dump<'_>, reader: &mut WalReader| {
             let Some(content) = unannounced.take() else { return Ok(()) };
             reader.view.frame(dump, &ForeignFrame { record, content })
         };
@@ -182,7 +182,7 @@ impl ForeignLogDump<'_> {
     }
 
     fn item(&mut self, dump: &mut Dump<'_>, item: &ResolvedItem<'_>) -> CliResult<()> {
-        let LogReader { filter, view, .. } = self.reader;
+        let WalReader { filter, view, .. } = self.reader;
         let marker = match &item.content {
             Resolved::Op(op) => {
                 return view.operation(dump, &Operation::of_foreign(item, op), &mut filter.names);

@@ -13,7 +13,7 @@ use crate::dump::finding_text::verdict;
 use crate::dump::foreign_log::{print_record_json, print_record_text};
 use crate::dump::part::Part;
 use crate::foreign::store::records::ForeignRecord;
-use crate::inspect::wal::{LogFrame, LogRecord};
+use crate::inspect::wal::{WalFrame, WalRecord};
 use crate::inspect::{Finding, FrameKind, Period, utc};
 use crate::text::encode::printable;
 
@@ -32,7 +32,7 @@ pub(super) trait FramePart: Part {
 }
 
 pub(super) struct Frame<'a> {
-    pub(super) frame: &'a LogFrame<'a>,
+    pub(super) frame: &'a WalFrame<'a>,
     /// Whether the dump leaves out other frames.
     pub(super) is_filtered: bool,
     pub(super) last_period: &'a LastPeriod,
@@ -68,15 +68,15 @@ impl Part for Frame<'_> {
         let frame = self.frame;
         let mut batch = None;
         let mut time = None;
-        let mut log_end = None;
+        let mut wal_end = None;
         let mut gap = None;
         match &frame.content {
-            LogRecord::Batch(payload, count) => {
+            WalRecord::Batch(payload, count) => {
                 batch = Some(fields!(seqno: payload.first, ops: count))
             }
-            LogRecord::Close(close) => log_end = Some(close.log_end),
-            LogRecord::End(end) => log_end = Some(end.log_end),
-            LogRecord::Gap(missing) => {
+            WalRecord::Close(close) => wal_end = Some(close.wal_end),
+            WalRecord::End(end) => wal_end = Some(end.wal_end),
+            WalRecord::Gap(missing) => {
                 gap = Some(fields!(
                     gap_offset: missing.offset,
                     gap_size: missing.size,
@@ -85,10 +85,10 @@ impl Part for Frame<'_> {
                     ops_missing: frame.ops_missing(),
                 ));
             }
-            LogRecord::Time(mark) => {
+            WalRecord::Time(mark) => {
                 time = Some(fields!(time_ms: mark.time_ms, time: utc(mark.time_ms)))
             }
-            LogRecord::Mark(_) | LogRecord::Nonsense => {}
+            WalRecord::Mark(_) | WalRecord::Nonsense => {}
         }
 
         let mut last = self.last_period.0.borrow_mut();
@@ -106,10 +106,10 @@ impl Part for Frame<'_> {
             ..batch,
             written: last.as_ref().map(|(_, json)| json),
             ..time,
-            ..end: log_end.map(|log_end| fields!(log_end)),
+            ..end: wal_end.map(|wal_end| fields!(log_end: wal_end)),
             ..promise: promise.map(|(manifest, manifest_synced)| fields!(manifest, manifest_synced)),
             ..gap,
-            ..damage: finding::damage(frame.damage()),
+            ..corruption: finding::corruption(frame.corruption()),
         ))
     }
 
@@ -125,7 +125,7 @@ impl FramePart for Frame<'_> {
     }
 
     fn is_gap(&self) -> bool {
-        matches!(self.frame.content, LogRecord::Gap(_))
+        matches!(self.frame.content, WalRecord::Gap(_))
     }
 }
 
@@ -147,8 +147,9 @@ impl Part for ForeignFrame<'_> {
 
     fn print_text(&self, dump: &mut Dump<'_>) -> CliResult<()> {
         let ForeignFrame { record, content } = *self;
-        let mut print =
-            |text: fmt::Arguments<'_>, damage| print_record_text(dump, record, text, damage);
+        let mut print = |text: fmt::Arguments<'_>, corruption| {
+            print_record_text(dump, record, text, corruption)
+        };
         match content {
             ForeignContent::Batch { seqno, ops } => {
                 print(format_args!("batch ok  seqno {seqno}, {}", plural(ops, "op")), None)
@@ -177,8 +178,8 @@ impl FramePart for ForeignFrame<'_> {
 ///
 /// There may be millions of batches, so their line is built without `write!`, which is several times
 /// slower.
-fn write_frame(line: &mut Vec<u8>, frame: &LogFrame<'_>, is_filtered: bool) -> io::Result<()> {
-    let LogFrame { offset, size, kind, synced_upto, .. } = frame;
+fn write_frame(line: &mut Vec<u8>, frame: &WalFrame<'_>, is_filtered: bool) -> io::Result<()> {
+    let WalFrame { offset, size, kind, synced_upto, .. } = frame;
     push_hex(line, *offset, 8);
     let digit_count = size.checked_ilog10().unwrap_or(0) as usize + 1;
     line.resize(line.len() + 1 + 8_usize.saturating_sub(digit_count), b' ');
@@ -191,7 +192,7 @@ fn write_frame(line: &mut Vec<u8>, frame: &LogFrame<'_>, is_filtered: bool) -> i
     }
 
     match &frame.content {
-        LogRecord::Batch(payload, count) => {
+        WalRecord::Batch(payload, count) => {
             line.extend_from_slice(b"seqno ");
             push_number(line, payload.first.0);
             line.extend_from_slice(b", ");
@@ -201,19 +202,19 @@ fn write_frame(line: &mut Vec<u8>, frame: &LogFrame<'_>, is_filtered: bool) -> i
                 write!(line, "{period}, ")?;
             }
         }
-        LogRecord::Mark(mark) => {
+        WalRecord::Mark(mark) => {
             write!(line, "manifest {} is synced to {:#x}, ", mark.manifest, mark.manifest_synced)?
         }
-        LogRecord::Close(close) => write!(
+        WalRecord::Close(close) => write!(
             line,
             "log ends at {:#x}, manifest {} is synced to {:#x}, ",
-            close.log_end, close.manifest, close.manifest_synced
+            close.wal_end, close.manifest, close.manifest_synced
         )?,
-        LogRecord::End(end) => write!(line, "log ends at {:#x}, ", end.log_end)?,
-        LogRecord::Time(time) => {
+        WalRecord::End(end) => write!(line, "log ends at {:#x}, ", end.wal_end)?,
+        WalRecord::Time(time) => {
             write!(line, "{} from seqno {} on, ", utc(time.time_ms), time.first)?
         }
-        LogRecord::Gap(_) | LogRecord::Nonsense => {}
+        WalRecord::Gap(_) | WalRecord::Nonsense => {}
     }
 
     line.extend_from_slice(b"synced_upto ");

@@ -9,11 +9,11 @@ use super::operation::Operation;
 use super::window::StoreHistory;
 use crate::foreign::store::journal::{ForeignBatch, ForeignJournals};
 use crate::foreign::store::records::ForeignPart;
-use crate::foreign::store::resolve::{LogResolver, OpenTransactions};
+use crate::foreign::store::resolve::{OpenTransactions, WalResolver};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::ingests::Ingest;
 use crate::inspect::live_files;
-use crate::inspect::wal::{LogItem, read_log};
+use crate::inspect::wal::{WalItem, read_wal};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Result, SeqNo};
@@ -77,7 +77,7 @@ impl Counter {
     }
 
     fn path(&mut self, path: &Path) -> Result<()> {
-        if let Some(store) = ForeignJournals::with_loose_logs(&OsVfs, path)? {
+        if let Some(store) = ForeignJournals::with_loose_wals(&OsVfs, path)? {
             return self.foreign(&store);
         }
         if !live_files::is_dir(&OsVfs, path) {
@@ -85,8 +85,8 @@ impl Counter {
         }
         let store = StoreHistory::read(path)?;
         self.ingests = store.ingests.clone().into();
-        for past in &store.history.logs {
-            self.native(&*past.log.file, &past.log.expect)?;
+        for past in &store.history.wals {
+            self.native(&*past.wal.file, &past.wal.expect)?;
         }
         self.ingests_before(SeqNo::MAX);
         self.stores.insert(path.to_owned(), store);
@@ -103,10 +103,10 @@ impl Counter {
 
     fn native(&mut self, file: &dyn File, expect: &FileExpectation) -> Result<()> {
         self.file(file.path(), |counter| {
-            read_log::<Error>(file, expect, &mut |item| {
+            read_wal::<Error>(file, expect, &mut |item| {
                 let shown = counter.filter.item(&item);
                 if shown != Shown::No
-                    && let LogItem::Frame(frame) = &item
+                    && let WalItem::Frame(frame) = &item
                 {
                     for op in Operation::all_in(frame) {
                         counter.ingests_before(op.seqno.unwrap_or_default());
@@ -122,9 +122,9 @@ impl Counter {
     fn foreign(&mut self, store: &ForeignJournals) -> Result<()> {
         let state = store.state.as_ref();
         let mut open = OpenTransactions::default();
-        for journal in store.files.iter().filter(|it| it.source.is_log) {
+        for journal in store.files.iter().filter(|it| it.source.is_wal) {
             let file = &*journal.file;
-            let mut resolver = LogResolver::new(journal, state, &mut open);
+            let mut resolver = WalResolver::new(journal, state, &mut open);
             self.file(file.path(), |counter| {
                 journal.source.walk::<Error>(file, file.size()?, &mut |part| match part {
                     ForeignPart::Record(record) => {

@@ -6,7 +6,7 @@ use crate::cli::args::OpKind;
 use crate::cluster::record::RaftEntry;
 use crate::foreign::store::resolve::{ResolvedItem, ResolvedOp};
 use crate::inspect::Op;
-use crate::inspect::wal::{LogFrame, LogRecord};
+use crate::inspect::wal::{WalFrame, WalRecord};
 use crate::{Attributes, Keyspace, SeqNo};
 
 #[derive(Clone, Copy, Debug)]
@@ -39,8 +39,8 @@ pub(super) enum Source<'a> {
 
 impl<'a> Operation<'a> {
     /// Returns the operations in a frame of a BeachDB WAL.
-    pub(super) fn all_in(frame: &'a LogFrame<'_>) -> impl Iterator<Item = Operation<'a>> {
-        let count = if let LogRecord::Batch(_, count) = frame.content { count } else { 0 };
+    pub(super) fn all_in(frame: &'a WalFrame<'_>) -> impl Iterator<Item = Operation<'a>> {
+        let count = if let WalRecord::Batch(_, count) = frame.content { count } else { 0 };
         (1..=count).zip(frame.content.ops()).map(move |(position, (seqno, op))| {
             let (keyspace, key) = Keyspace::split(op.key());
             let (attributes, value) = Attributes::of(op.kind(), op.value());

@@ -11,20 +11,20 @@ use crate::cli::{CliResult, waiting};
 use crate::dump::Dump;
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::ingests::{Ingest, ingests, manifest_stamp};
-use crate::inspect::unclosed::LogEnd;
-use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals, read_log};
+use crate::inspect::unclosed::WalEnd;
+use crate::inspect::wal::{WalFrame, WalItem, WalRecord, WalTotals, read_wal};
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::File;
 use crate::vfs::os::OsVfs;
 
 /// The state of a dump of WALs, over all files.
-pub(super) struct LogReader {
+pub(super) struct WalReader {
     pub(super) filter: RecordFilter,
     pub(super) view: Box<dyn WalView>,
     /// The totals of the files that have ended.
-    pub(super) totals: LogTotals,
+    pub(super) totals: WalTotals,
     /// How the current WAL ends so far.
-    end: LogEnd,
+    end: WalEnd,
     /// The path and the last sequence number of the latest live WAL that was never finished.
     unfinished: Option<(PathBuf, SeqNo)>,
     /// The ingests of the current store that are newer than the records so far.
@@ -33,7 +33,7 @@ pub(super) struct LogReader {
     /// The sequence number after the last batch or ingest.
     next_seqno: SeqNo,
     /// Whether WALs may have been removed between the last batch and the next.
-    may_have_missed_logs: bool,
+    may_have_missed_wals: bool,
     last_period: LastPeriod,
 }
 
@@ -46,18 +46,18 @@ struct FollowedStore {
     manifest: FileNumber,
 }
 
-impl LogReader {
-    pub(super) fn new(filter: RecordFilter, view: Box<dyn WalView>) -> LogReader {
-        LogReader {
+impl WalReader {
+    pub(super) fn new(filter: RecordFilter, view: Box<dyn WalView>) -> WalReader {
+        WalReader {
             filter,
             view,
-            totals: LogTotals::default(),
-            end: LogEnd::default(),
+            totals: WalTotals::default(),
+            end: WalEnd::default(),
             unfinished: None,
             ingests: VecDeque::new(),
             followed: None,
             next_seqno: SeqNo::ZERO,
-            may_have_missed_logs: false,
+            may_have_missed_wals: false,
             last_period: LastPeriod::default(),
         }
     }
@@ -68,7 +68,7 @@ impl LogReader {
         self.ingests = ingests.into_iter().filter(|it| with_old || !it.is_old).collect();
     }
 
-    /// Like [`LogReader::begin_store`], but also shows the ingests that happen later. `manifest`
+    /// Like [`WalReader::begin_store`], but also shows the ingests that happen later. `manifest`
     /// was current before `ingests` were read.
     pub(super) fn follow_store(
         &mut self,
@@ -87,14 +87,14 @@ impl LogReader {
     }
 
     /// Dumps a whole WAL, and returns whether it is intact.
-    pub(super) fn log(
+    pub(super) fn wal(
         &mut self,
         dump: &mut Dump<'_>,
         file: &dyn File,
         expect: &FileExpectation,
     ) -> CliResult<bool> {
         let mut bar = dump.out.reading_bar("dump", Some(file.size()?));
-        let read = read_log(file, expect, &mut |item| {
+        let read = read_wal(file, expect, &mut |item| {
             bar.set(item.extent().0);
             self.item(dump, &item)
         });
@@ -104,12 +104,12 @@ impl LogReader {
         let totals = read?;
         self.note_copied_writes(dump, file.path(), &totals, expect)?;
         self.end_of_file(dump, file.path(), &totals)?;
-        Ok(totals.damaged == 0)
+        Ok(totals.corrupt == 0)
     }
 
-    pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &LogItem<'_>) -> CliResult<()> {
-        if let LogItem::Frame(frame) = item
-            && let LogRecord::Batch(payload, count) = &frame.content
+    pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &WalItem<'_>) -> CliResult<()> {
+        if let WalItem::Frame(frame) = item
+            && let WalRecord::Batch(payload, count) = &frame.content
         {
             // A recovery copies the last writes before a crash into the next WAL.
             let is_repeated = payload.first.plus(*count) <= self.next_seqno && *count > 0;
@@ -123,32 +123,32 @@ impl LogReader {
             }
             self.ingests_before(dump, payload.first)?;
             self.warn_of_missed_writes(dump, payload.first)?;
-            self.may_have_missed_logs = false;
+            self.may_have_missed_wals = false;
             self.next_seqno = payload.first.plus(*count);
         }
 
         let shown = self.filter.item(item);
         self.end.add(item);
         match item {
-            LogItem::Header(header) => {
+            WalItem::Header(header) => {
                 dump.note_header(header.header);
                 self.view.header(dump, *header)?;
             }
-            LogItem::Frame(frame) => self.frame(dump, frame, shown)?,
-            LogItem::Hole(hole) => {
+            WalItem::Frame(frame) => self.frame(dump, frame, shown)?,
+            WalItem::Hole(hole) => {
                 self.view.hole(dump, hole)?;
                 if self.filter.stats.is_none() {
                     self.view.unverified_bytes(dump, hole)?;
                 }
             }
-            LogItem::Unused { offset, size } => self.view.unused(dump, *offset, *size)?,
+            WalItem::Unused { offset, size } => self.view.unused(dump, *offset, *size)?,
         }
         dump.finding(item.finding())
     }
 
     /// Takes note of a frame that is not wanted, so that a copy of it is not shown either.
-    pub(super) fn skip(&mut self, frame: &LogFrame<'_>) {
-        if let LogRecord::Batch(payload, count) = &frame.content {
+    pub(super) fn skip(&mut self, frame: &WalFrame<'_>) {
+        if let WalRecord::Batch(payload, count) = &frame.content {
             self.next_seqno = payload.first.plus(*count);
         }
     }
@@ -156,7 +156,7 @@ impl LogReader {
     fn frame(
         &mut self,
         dump: &mut Dump<'_>,
-        frame: &LogFrame<'_>,
+        frame: &WalFrame<'_>,
         mut shown: Shown,
     ) -> CliResult<()> {
         match shown {
@@ -182,21 +182,21 @@ impl LogReader {
     }
 
     /// Reports a frame without its operations.
-    fn announce(&mut self, dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> CliResult<()> {
+    fn announce(&mut self, dump: &mut Dump<'_>, frame: &WalFrame<'_>) -> CliResult<()> {
         let is_filtered = self.filter.is_active();
         self.view.frame(dump, &Frame { frame, is_filtered, last_period: &self.last_period })
     }
 
     /// Notes that the next WAL may not be the successor of the last one. The writes up to `upto` have
     /// been read, or are not wanted.
-    pub(super) fn expect_missed_logs(&mut self, upto: SeqNo) {
-        self.may_have_missed_logs = true;
+    pub(super) fn expect_missed_wals(&mut self, upto: SeqNo) {
+        self.may_have_missed_wals = true;
         self.next_seqno = self.next_seqno.max(upto.plus(1));
     }
 
     /// Warns if the writes just before `seqno` were in WALs that have been removed.
     fn warn_of_missed_writes(&mut self, dump: &mut Dump<'_>, seqno: SeqNo) -> CliResult<()> {
-        if self.may_have_missed_logs && seqno > self.next_seqno {
+        if self.may_have_missed_wals && seqno > self.next_seqno {
             let first = self.next_seqno;
             let last = seqno.0 - 1;
             self.view.flush(dump.out)?;
@@ -245,7 +245,7 @@ impl LogReader {
         &mut self,
         dump: &mut Dump<'_>,
         path: &Path,
-        totals: &LogTotals,
+        totals: &WalTotals,
         expect: &FileExpectation,
     ) -> CliResult<()> {
         let Some((first, last, _)) = totals.prefix.seqnos else { return Ok(()) };
@@ -268,7 +268,7 @@ impl LogReader {
         &mut self,
         dump: &mut Dump<'_>,
         path: &Path,
-        totals: &LogTotals,
+        totals: &WalTotals,
     ) -> CliResult<()> {
         self.view.end_of_file(dump, path, totals, &std::mem::take(&mut self.end))?;
         self.totals.frames += totals.frames;
@@ -276,7 +276,7 @@ impl LogReader {
         self.totals.ops += totals.ops;
         self.totals.ops_missing += totals.ops_missing;
         self.totals.torn += totals.torn;
-        self.totals.damaged += totals.damaged;
+        self.totals.corrupt += totals.corrupt;
         self.totals.gaps += totals.gaps;
         Ok(())
     }

@@ -3,27 +3,27 @@
 use std::path::Path;
 
 use super::filter::RecordFilter;
-use super::reader::LogReader;
+use super::reader::WalReader;
 use super::view;
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields, plural};
 use crate::dump::Dump;
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::salvage::{self, Salvaged};
-use crate::inspect::wal::{LogItem, LogRecord};
+use crate::inspect::wal::{WalItem, WalRecord};
 use crate::vfs::{Access, Vfs};
 
 pub(super) fn salvage(bad: &Path, written: Option<&Path>, out: &mut Output) -> CliResult {
-    let mut reader = LogReader::new(RecordFilter::default(), view::for_programs(out));
+    let mut reader = WalReader::new(RecordFilter::default(), view::for_programs(out));
     let mut dump = Dump::new(out);
     let vfs = dump.vfs.clone();
     let bad = vfs.open(bad, Access::Read)?;
     let mut bar = dump.out.reading_bar("salvage", Some(bad.size()?));
     let expect = FileExpectation::default();
     let mut has_uncounted_loss = false;
-    let mut on_item = |item: &LogItem<'_>| {
+    let mut on_item = |item: &WalItem<'_>| {
         bar.set(item.extent().0);
         has_uncounted_loss |= is_uncounted_loss(item);
-        if matches!(item, LogItem::Header(_)) || item.finding().is_some() {
+        if matches!(item, WalItem::Header(_)) || item.finding().is_some() {
             reader.item(&mut dump, item)?;
         }
         Ok(())
@@ -38,14 +38,14 @@ pub(super) fn salvage(bad: &Path, written: Option<&Path>, out: &mut Output) -> C
 
 /// Whether an item may stand for lost operations whose number is unknown. They can be counted only
 /// from the sequence numbers on both sides, so not before the first intact batch or after the last.
-fn is_uncounted_loss(item: &LogItem<'_>) -> bool {
+fn is_uncounted_loss(item: &WalItem<'_>) -> bool {
     match item {
-        LogItem::Hole(hole) => hole.is_damage() && hole.ops_missing().is_none(),
-        LogItem::Frame(frame) => {
-            let is_loss = matches!(frame.content, LogRecord::Gap(_) | LogRecord::Nonsense);
+        WalItem::Hole(hole) => hole.is_corruption() && hole.ops_missing().is_none(),
+        WalItem::Frame(frame) => {
+            let is_loss = matches!(frame.content, WalRecord::Gap(_) | WalRecord::Nonsense);
             is_loss && frame.ops_missing().is_none()
         }
-        LogItem::Header(_) | LogItem::Unused { .. } => false,
+        WalItem::Header(_) | WalItem::Unused { .. } => false,
     }
 }
 

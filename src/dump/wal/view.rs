@@ -24,8 +24,8 @@ use crate::dump::Dump;
 use crate::dump::view::{FrameView, JsonView, PhysicalView};
 use crate::inspect::frames::Hole;
 use crate::inspect::ingests::Ingest;
-use crate::inspect::unclosed::LogEnd;
-use crate::inspect::wal::LogTotals;
+use crate::inspect::unclosed::WalEnd;
+use crate::inspect::wal::WalTotals;
 use terminal::TerminalView;
 
 /// Returns the view that the command line selects.
@@ -61,7 +61,7 @@ pub(super) struct Marker<'a> {
 /// The result of a whole dump.
 #[derive(Default)]
 pub(super) struct Summary<'a> {
-    pub(super) totals: LogTotals,
+    pub(super) totals: WalTotals,
     pub(super) stats: Option<&'a OpStats>,
     /// Whether the dump read just the live WALs of stores.
     pub(super) is_live_only: bool,
@@ -123,8 +123,8 @@ pub(super) trait WalView: FrameView {
         &mut self,
         dump: &mut Dump<'_>,
         path: &Path,
-        totals: &LogTotals,
-        end: &LogEnd,
+        totals: &WalTotals,
+        end: &WalEnd,
     ) -> CliResult<()>;
 
     fn summary(&mut self, dump: &mut Dump<'_>, summary: &Summary<'_>) -> CliResult<()> {

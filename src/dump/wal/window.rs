@@ -5,19 +5,19 @@ use std::path::Path;
 
 use super::reader::read_ingests;
 use crate::SeqNo;
-use crate::cli::args::LogWindow;
+use crate::cli::args::WalWindow;
 use crate::cli::{CliResult, Output, finding, waiting};
 use crate::dump::Dump;
 use crate::inspect::ingests::Ingest;
 use crate::inspect::inventory::StoreView;
-use crate::inspect::log_history::{LogHistory, PastLog};
+use crate::inspect::wal_history::{PastWal, WalHistory};
 use crate::inspect::{Period, Timeline, utc};
 use crate::vfs::os::OsVfs;
 
 /// A store's live and retained WALs, and its ingests. Finding them reads the old manifests.
 pub(super) struct StoreHistory {
     view: StoreView,
-    pub(super) history: LogHistory,
+    pub(super) history: WalHistory,
     pub(super) ingests: Vec<Ingest>,
 }
 
@@ -25,7 +25,7 @@ impl StoreHistory {
     pub(super) fn read(dir: &Path) -> crate::Result<StoreHistory> {
         let (view, history) = waiting::retry_while_moved(|| {
             let view = StoreView::take(&OsVfs, dir)?;
-            LogHistory::of(&OsVfs, &view).map(|history| (view, history))
+            WalHistory::of(&OsVfs, &view).map(|history| (view, history))
         })?;
         // The ingests are read after the view, so that no ingest in the view counts as a missing write.
         Ok(StoreHistory { view, history, ingests: read_ingests(dir) })
@@ -35,7 +35,7 @@ impl StoreHistory {
 /// The part of a store's history that a window selects.
 pub(super) struct SelectedHistory {
     /// The live and retained WAL files that may overlap the window.
-    pub(super) logs: Vec<PastLog>,
+    pub(super) wals: Vec<PastWal>,
     /// All ingests of the store.
     pub(super) ingests: Vec<Ingest>,
     pub(super) gap: Option<HistoryGap>,
@@ -48,7 +48,7 @@ pub(super) struct HistoryGap {
     pub(super) warning: String,
 }
 
-impl LogWindow {
+impl WalWindow {
     /// Whether the window may contain any of the operations from `first` to `last`. Operations
     /// without a write time are treated as older than all operations with one.
     pub(super) fn overlaps(&self, first: SeqNo, last: SeqNo, written: Option<Period>) -> bool {
@@ -66,43 +66,43 @@ impl LogWindow {
     }
 
     /// Finds the WAL files for the window, and the operations in the window that are in no WAL file.
-    pub(super) fn logs(
+    pub(super) fn wals(
         &self,
         dir: &Path,
         store: StoreHistory,
         dump: &mut Dump<'_>,
     ) -> CliResult<SelectedHistory> {
         let StoreHistory { view, history, ingests } = store;
-        for found in view.findings.iter().filter(|found| found.is_damage()) {
+        for found in view.findings.iter().filter(|found| found.is_corruption()) {
             dump.add_status(finding::status(found));
             dump.out.error(found);
             dump.finding(Some(found))?;
         }
 
         let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
-        let logged = history.logs.iter().filter_map(|log| log.seqnos.clone());
+        let logged = history.wals.iter().filter_map(|wal| wal.seqnos.clone());
         let mut known: Vec<_> =
             logged.chain(ingests.iter().map(|it| it.seqno..=it.seqno)).collect();
         known.sort_by_key(|seqnos| *seqnos.start());
         let missing_in =
-            |window: &LogWindow| window.last_missing(&history.timeline, &known, in_tables);
+            |window: &WalWindow| window.last_missing(&history.timeline, &known, in_tables);
         let gap = missing_in(self).map(|upto| {
-            let overall = missing_in(&LogWindow::default()).unwrap_or(upto);
+            let overall = missing_in(&WalWindow::default()).unwrap_or(upto);
             HistoryGap { upto, warning: gap_warning(dir, &history.timeline, overall) }
         });
         self.report_times(&history, dump.out);
 
-        let LogHistory { timeline, mut logs } = history;
-        logs.retain(|log| self.may_overlap(log, &timeline));
-        Ok(SelectedHistory { logs, ingests, gap })
+        let WalHistory { timeline, mut wals } = history;
+        wals.retain(|wal| self.may_overlap(wal, &timeline));
+        Ok(SelectedHistory { wals, ingests, gap })
     }
 
     /// Whether a WAL file may have an operation in the window.
-    fn may_overlap(&self, log: &PastLog, timeline: &Timeline) -> bool {
-        if !log.is_whole {
+    fn may_overlap(&self, wal: &PastWal, timeline: &Timeline) -> bool {
+        if !wal.is_whole {
             return true;
         }
-        let Some(seqnos) = &log.seqnos else { return true };
+        let Some(seqnos) = &wal.seqnos else { return true };
         let first = *seqnos.start();
         let last = *seqnos.end();
         timeline
@@ -111,11 +111,11 @@ impl LogWindow {
     }
 
     /// Warns about writes without a time, and prints hints that help to choose a time.
-    fn report_times(&self, history: &LogHistory, out: &mut Output) {
-        let LogHistory { timeline, logs } = history;
+    fn report_times(&self, history: &WalHistory, out: &mut Output) {
+        let WalHistory { timeline, wals } = history;
         let Some(since) = self.times.since_ms() else { return };
         let ends =
-            || logs.iter().rev().filter_map(|it| Some((&it.log, *it.seqnos.as_ref()?.end())));
+            || wals.iter().rev().filter_map(|it| Some((&it.wal, *it.seqnos.as_ref()?.end())));
         let earlier = timeline.last_at(since.saturating_sub(1)).0;
         if let Some((_, last)) =
             ends().find(|(_, last)| *last > earlier && timeline.period_of(*last).is_none())
@@ -128,12 +128,12 @@ impl LogWindow {
             out.hint(format_args!("the last write was at {last}"));
         }
 
-        if let Some((log, last)) = ends().find(|(log, _)| log.expect.end.is_some())
+        if let Some((wal, last)) = ends().find(|(wal, _)| wal.expect.end.is_some())
             && let Some(time) = timeline.period_of(last)
         {
             out.hint(format_args!(
                 "a crash ended WAL {}; the last write known to be in it was at {time}",
-                log.number
+                wal.number
             ));
         }
     }

@@ -18,7 +18,7 @@ use crate::engine::tree::table_cache::TableFile;
 use crate::error::Result;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
-use crate::record::none_if_damaged;
+use crate::record::none_if_corrupt;
 use crate::table::SampledEntry;
 use crate::types::{Level, SeqNo, ValueKind};
 
@@ -49,7 +49,7 @@ impl Surveyor<'_> {
                 // A corrupt SSTable counts as having no garbage, because compacting it would fail
                 // and stop all compactions. Reads of the corrupt data report the error.
                 let sample = self.sample(&shape, level, file, &offsets, step);
-                match none_if_damaged(sample)?.flatten() {
+                match none_if_corrupt(sample)?.flatten() {
                     Some(sample) => survey.tables.push(sample),
                     None => survey.clean_bytes += (offsets.len() as u64 * step) as f64,
                 }
@@ -68,7 +68,7 @@ impl Surveyor<'_> {
     ) -> Result<Option<TableSample>> {
         let step = step.max(1);
         let offsets = random_offsets(&file.meta, step, self.horizon.now_ms());
-        Ok(none_if_damaged(self.sample(shape, level, file, &offsets, step))?.flatten())
+        Ok(none_if_corrupt(self.sample(shape, level, file, &offsets, step))?.flatten())
     }
 
     /// Adds the live entries of the memtables, at the size that they would have in an SSTable.

@@ -89,7 +89,7 @@ pub struct Changes {
     /// The writer's notifier, if the writer is in this process.
     notifier: Option<Arc<WriteNotifier>>,
     durable: DurableHistory,
-    log: FeedFile,
+    wal: FeedFile,
     /// The feed position after the last emitted change. While `chunks` is set, this is already the
     /// position that will be reached after the final chunk.
     at: ChangePosition,
@@ -206,14 +206,14 @@ impl Db {
         };
 
         let seqno = tables.seqno;
-        let log = tables.log;
-        let history = log.id.0 ^ self.reader.files.store.0 ^ seqno.0;
-        let position = ChangePosition { seqno, log: log.number, history, trail: Trail::default() };
+        let wal = tables.wal;
+        let history = wal.id.0 ^ self.reader.files.store.0 ^ seqno.0;
+        let position = ChangePosition { seqno, wal: wal.number, history, trail: Trail::default() };
         let mut changes = self.open_feed(position, tables.manifest)?;
 
         // If the last write was an ingest, its checksum is part of the position.
         let mut ingests = changes.durable.ingests.iter().map(|ingest| ingest.id);
-        if let Some(id) = ingests.find(|id| id.seqno == seqno && id.log == log.number) {
+        if let Some(id) = ingests.find(|id| id.seqno == seqno && id.wal == wal.number) {
             changes.at.trail.checksum = id.checksum;
         }
         Ok((changes, tables))
@@ -230,14 +230,14 @@ impl Db {
         let notifier = self.writer.as_ref().map(|writer| Arc::clone(&writer.notifier));
         let by_path = notifier.is_none().then(|| Arc::clone(&self.reader.options.vfs));
         let dir = FeedDir { files: Arc::clone(&self.reader.files), by_path };
-        let mut durable = DurableHistory::open(&dir, at.log, at.trail.last)?;
+        let mut durable = DurableHistory::open(&dir, at.wal, at.trail.last)?;
         durable.record_promises(&dir, None, manifest)?;
-        let log = dir.log(at.log)?;
+        let wal = dir.wal(at.wal)?;
         let mut changes = Changes {
             dir,
             notifier,
             durable,
-            log,
+            wal,
             at,
             chunks: None,
             failure: None,
@@ -318,18 +318,18 @@ impl Changes {
     /// Checks the consumer's feed position against the history read so far. Returns the resync
     /// error if the position does not match. Otherwise moves the WAL reader to that position.
     fn validate_position(&mut self) -> Result<Option<Error>> {
-        let ChangePosition { seqno, log, history, trail } = self.at;
-        let Some(log_state) = self.durable.history.logs.get(&log) else {
-            let is_forgotten = log < self.durable.logs_known_from;
+        let ChangePosition { seqno, wal, history, trail } = self.at;
+        let Some(wal_state) = self.durable.history.wals.get(&wal) else {
+            let is_forgotten = wal < self.durable.wals_known_from;
             return Ok(Some(if is_forgotten { too_old() } else { replaced() }));
         };
-        if history != self.history_id(log_state.id, seqno) {
+        if history != self.history_id(wal_state.id, seqno) {
             return Ok(Some(replaced()));
         }
 
         // The position follows a batch, an ingest, or the start of the WAL.
         let is_found = if trail.last > 0 {
-            self.log.seek_past(trail)?
+            self.wal.seek_past(trail)?
         } else if trail.checksum == 0 || self.knows_ingest() {
             true
         } else if seqno < self.durable.ingests_known_from {
@@ -343,13 +343,13 @@ impl Changes {
 
         // The last batch that the consumer read may be missing, because its WAL was removed or the
         // batch was never synced. The position stays valid if that batch was the WAL's last write.
-        let Some(flushed) = log_state.dropped_at else { return Ok(Some(replaced())) };
+        let Some(flushed) = wal_state.dropped_at else { return Ok(Some(replaced())) };
         if trail.last == 0 {
             return Ok(Some(replaced()));
         }
-        let is_before_end = log_state.end.is_none_or(|end| trail.last < end);
-        let is_gone = self.log.file.is_none()
-            || (is_before_end && self.dir.log(log)?.ends_abruptly_by(trail.last)?);
+        let is_before_end = wal_state.end.is_none_or(|end| trail.last < end);
+        let is_gone = self.wal.file.is_none()
+            || (is_before_end && self.dir.wal(wal)?.ends_abruptly_by(trail.last)?);
         if is_gone && seqno == flushed {
             Ok(None)
         } else if is_gone && seqno < flushed {
@@ -365,15 +365,15 @@ impl Changes {
         ids.any(|id| id.seqno == self.at.seqno && id.checksum == self.at.trail.checksum)
     }
 
-    fn history_id(&self, log: FileId, seqno: SeqNo) -> u64 {
-        log.0 ^ self.dir.files.store.0 ^ seqno.0
+    fn history_id(&self, wal: FileId, seqno: SeqNo) -> u64 {
+        wal.0 ^ self.dir.files.store.0 ^ seqno.0
     }
 
-    fn move_to(&mut self, log: FileId, seqno: SeqNo, trail: Trail) {
+    fn move_to(&mut self, wal: FileId, seqno: SeqNo, trail: Trail) {
         self.at = ChangePosition {
             seqno,
-            log: self.log.number,
-            history: self.history_id(log, seqno),
+            wal: self.wal.number,
+            history: self.history_id(wal, seqno),
             trail,
         };
     }
@@ -384,9 +384,9 @@ impl Changes {
         if self.notifier.is_none() {
             return Ok(());
         }
-        let log = *self.dir.files.promises.log.lock();
+        let wal = *self.dir.files.promises.wal.lock();
         let manifest = *self.dir.files.promises.manifest.lock();
-        self.durable.record_promises(&self.dir, log, manifest)
+        self.durable.record_promises(&self.dir, wal, manifest)
     }
 
     /// Reads the next batch and advances past it. Returns an empty batch for an ingest, whose
@@ -415,8 +415,8 @@ impl Changes {
 
             // The writer is in another process, so check that the WAL is still the same file.
             if self.durable.reopen_newest(&self.dir)? {
-                if self.log.number == self.durable.ahead.number {
-                    self.log.file.clone_from(&self.durable.ahead.file);
+                if self.wal.number == self.durable.ahead.number {
+                    self.wal.file.clone_from(&self.durable.ahead.file);
                 }
                 // The file may have been replaced by a copy, which may have grown since.
                 if self.durable.ahead.head()?.is_some() && self.durable.read_next_mark(&self.dir)? {
@@ -438,36 +438,36 @@ impl Changes {
         // A write can be durable a moment before it is visible.
         let is_visible = self.at.seqno < visible;
         loop {
-            let log = self.log.number;
-            let offset = self.log.tail.offset;
+            let wal = self.wal.number;
+            let offset = self.wal.tail.offset;
             let seqno = self.at.seqno;
-            let log_state = *self.durable.history.logs.get(&log).ok_or_else(too_old)?;
+            let wal_state = *self.durable.history.wals.get(&wal).ok_or_else(too_old)?;
 
             // Forget the ingests that were already emitted, and emit the next one if it is due.
             while self.durable.ingests.pop_front_if(|it| it.id.seqno <= seqno).is_some() {}
             if !is_visible && !self.durable.ingests.is_empty() {
                 break;
             }
-            if let Some(mut ingest) = self.durable.ingests.pop_front_if(|it| it.id.log <= log) {
+            if let Some(mut ingest) = self.durable.ingests.pop_front_if(|it| it.id.wal <= wal) {
                 if ingest.after != Some(seqno) {
                     return Err(too_old());
                 }
                 ingest.tables.reverse();
                 self.chunks = Some(TableChunks::Ingest { entries: None, tables: ingest.tables });
                 let trail = Trail { checksum: ingest.id.checksum, ..Trail::default() };
-                self.move_to(log_state.id, ingest.id.seqno, trail);
+                self.move_to(wal_state.id, ingest.id.seqno, trail);
                 return Ok(Some(WriteBatch::new()));
             }
 
             // Read the WAL's next frame.
-            let is_over = log_state.end.is_some_and(|end| offset >= end);
-            let is_synced = log_state.end.is_some() || (log, offset) < self.durable.synced;
-            let head = self.log.head()?;
+            let is_over = wal_state.end.is_some_and(|end| offset >= end);
+            let is_synced = wal_state.end.is_some() || (wal, offset) < self.durable.synced;
+            let head = self.wal.head()?;
             let head = if is_over { None } else { head };
             match head {
                 Some(head) if head.kind == FrameKind::Batch && !is_visible => break,
                 Some(head) if head.kind == FrameKind::Batch => {
-                    if !is_synced && log_state.dropped_at.is_none() {
+                    if !is_synced && wal_state.dropped_at.is_none() {
                         self.awaits_sync = true;
                         return Ok(None);
                     }
@@ -475,10 +475,10 @@ impl Changes {
                         self.oversized_batch_size = head.size();
                         return Ok(None);
                     }
-                    if let Some((first, batch)) = self.log.payload(&head)?.and_then(decode_batch) {
+                    if let Some((first, batch)) = self.wal.payload(&head)?.and_then(decode_batch) {
                         let end =
                             SeqNo(first.0.saturating_add(batch.len() as u64).saturating_sub(1));
-                        self.log.advance(&head);
+                        self.wal.advance(&head);
                         // Skip a batch that the feed has already emitted. Recovery may copy batches
                         // to a new WAL.
                         if end <= seqno {
@@ -487,12 +487,12 @@ impl Changes {
                         if first != seqno.plus(1) {
                             return Err(too_old());
                         }
-                        self.move_to(log_state.id, end, self.log.trail());
+                        self.move_to(wal_state.id, end, self.wal.trail());
                         return Ok(Some(batch));
                     }
                 }
                 Some(head) if head.kind != FrameKind::End => {
-                    self.log.advance(&head);
+                    self.wal.advance(&head);
                     continue;
                 }
                 _ => {}
@@ -500,17 +500,17 @@ impl Changes {
 
             // This WAL has no more readable frames.
             let is_ended = is_over || head.is_some_and(|head| head.kind == FrameKind::End);
-            let next = self.durable.history.logs.keys().copied().find(|number| *number > log);
-            match (next, &self.log.file) {
-                (Some(next), _) if is_ended || log_state.dropped_at.is_some() => {
-                    self.switch_log(next)?
+            let next = self.durable.history.wals.keys().copied().find(|number| *number > wal);
+            match (next, &self.wal.file) {
+                (Some(next), _) if is_ended || wal_state.dropped_at.is_some() => {
+                    self.switch_wal(next)?
                 }
                 (_, Some(_)) if is_synced && !is_ended => {
                     // Report corruption only if the WAL still exists and was not replaced, for
                     // example by a restore. A copy with the same frames so far may have grown.
-                    let file = self.dir.reopen(&self.log)?.ok_or_else(too_old)?;
-                    self.log.file = Some(Arc::clone(&file));
-                    let has_grown = head.is_none() && self.log.head()?.is_some();
+                    let file = self.dir.reopen(&self.wal)?.ok_or_else(too_old)?;
+                    self.wal.file = Some(Arc::clone(&file));
+                    let has_grown = head.is_none() && self.wal.head()?.is_some();
                     if !has_grown {
                         let detail = "a record that was synced cannot be read";
                         return Err(Error::corruption(file.path(), offset, detail));
@@ -525,25 +525,25 @@ impl Changes {
 
     /// Moves from a fully read WAL to the WAL `number`. That file is opened by name, so this checks
     /// that it is the expected WAL and not, for example, one from a restored copy.
-    fn switch_log(&mut self, number: FileNumber) -> Result<()> {
-        let next = self.dir.log(number)?;
-        let previous = self.log.number;
+    fn switch_wal(&mut self, number: FileNumber) -> Result<()> {
+        let next = self.dir.wal(number)?;
+        let previous = self.wal.number;
         let seqno = self.at.seqno;
-        let is_gone = self.notifier.is_none() && self.dir.reopen(&self.log)?.is_none();
+        let is_gone = self.notifier.is_none() && self.dir.reopen(&self.wal)?.is_none();
         if is_gone {
             self.durable.read_until_dropped(&self.dir, previous)?;
         }
-        let state_of = |log| self.durable.history.logs.get(&log).copied().ok_or_else(too_old);
-        let log_state = state_of(previous)?;
+        let state_of = |wal| self.durable.history.wals.get(&wal).copied().ok_or_else(too_old);
+        let wal_state = state_of(previous)?;
         let next_state = state_of(number)?;
 
         let has_batch = self.at.trail.last > 0;
         // A batch beyond the end that recovery recorded is valid if the file still has it: it was
         // synced just before the crash, and recovery copied it to the next WAL. If the file is
         // gone, the batch may instead be from before a restore.
-        let is_past_end = log_state.end.is_some_and(|end| self.at.trail.last >= end);
-        let is_abandoned = (is_past_end && (is_gone || self.log.file.is_none()))
-            || (is_gone && log_state.dropped_at < Some(seqno));
+        let is_past_end = wal_state.end.is_some_and(|end| self.at.trail.last >= end);
+        let is_abandoned = (is_past_end && (is_gone || self.wal.file.is_none()))
+            || (is_gone && wal_state.dropped_at < Some(seqno));
         let is_next_replaced = next.file.is_some() && next.tail.id != next_state.id;
         if (has_batch && is_abandoned) || is_next_replaced {
             return Err(replaced());
@@ -552,15 +552,15 @@ impl Changes {
         // A flush drops all WALs of a memtable together, and records its last sequence number in
         // `dropped_at`. If the feed leaves the last of these WALs before it reaches that sequence
         // number, it has missed writes.
-        let logs = &mut self.durable.history.logs;
-        *logs = logs.split_off(&number);
-        if log_state.dropped_at > Some(seqno)
-            && logs.values().all(|it| it.dropped_at != log_state.dropped_at)
+        let wals = &mut self.durable.history.wals;
+        *wals = wals.split_off(&number);
+        if wal_state.dropped_at > Some(seqno)
+            && wals.values().all(|it| it.dropped_at != wal_state.dropped_at)
         {
             return Err(too_old());
         }
 
-        self.log = next;
+        self.wal = next;
         self.move_to(next_state.id, seqno, Trail::default());
         Ok(())
     }

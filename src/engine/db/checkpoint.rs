@@ -21,17 +21,16 @@ use std::sync::Arc;
 use super::Db;
 use crate::engine::counters::HandleCounters;
 use crate::engine::memtable::Memtable;
-use crate::engine::open;
 use crate::engine::open::load::{self, MissingCurrent};
 use crate::engine::read::reader::{ReadPin, StoreReader};
 use crate::engine::settings::Settings;
-use crate::engine::space;
 use crate::engine::tree::files::{FileManager, WriteFailure, or_current_dir};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
 use crate::engine::write::manifest::Manifest;
 use crate::engine::write::memtable_output::MemtableOutput;
 use crate::engine::write::wal::Wal;
+use crate::engine::{open, space};
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
 use crate::format::edit::{Edit, Reason, StoreInfo};
@@ -316,7 +315,7 @@ impl CheckpointBuilder<'_> {
             memtable,
             readers: &[seqno],
             job,
-            logs: &[],
+            wals: &[],
             compression,
             filter: None,
             split_keys: &[],
@@ -345,7 +344,7 @@ impl CheckpointBuilder<'_> {
     /// SSTables, and CURRENT. Then closes the WAL.
     fn create_store_files(&self, tables: Vec<(Level, TableMeta)>) -> Result<()> {
         let files = &self.files;
-        let (log, log_file) = files.create_log(Fill::Zeros, 0, 0)?;
+        let (meta, wal_file) = files.create_wal(Fill::Zeros, 0, 0)?;
 
         let order = if self.reader.has_plain_keys { COMPARATOR } else { STORE_ORDER };
         let mut timeline = Timeline::clone(&self.superversion.version.timeline);
@@ -361,7 +360,7 @@ impl CheckpointBuilder<'_> {
                 format_version: self.superversion.version.bottom_compression.format_version(),
             }),
             last_seqno: Some(self.checkpoint.last_seqno),
-            logs_added: vec![log],
+            logs_added: vec![meta],
             tables_added: tables,
             ..Edit::default()
         };
@@ -370,7 +369,7 @@ impl CheckpointBuilder<'_> {
         Manifest::create(files, first, self.reader.options.manifest_size)
             .map_err(WriteFailure::into_error)?;
 
-        let mut wal = Wal::fresh(files, &Arc::new(HandleCounters::default()), log, log_file);
+        let mut wal = Wal::fresh(files, &Arc::new(HandleCounters::default()), meta, wal_file);
         wal.mark()?;
         wal.close()?;
         wal.sync_written()

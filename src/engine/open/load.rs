@@ -8,7 +8,7 @@ mod replay;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use super::validate::{self, LogFacts, LogVerdict};
+use super::validate::{self, WalFacts, WalVerdict};
 use crate::engine::memtable::{Memtable, MemtableWriter};
 use crate::engine::settings::Settings;
 use crate::engine::stats::{DroppedTail, Recovery};
@@ -25,8 +25,7 @@ use crate::format::table::COMPARATOR;
 use crate::format::{BASE_VERSION, identity};
 use crate::record::{self, LogScan};
 use crate::types::{FileNumber, SeqNo, StoreId};
-use crate::vfs::is_desktop_metadata;
-use crate::vfs::{Access, File, Vfs, open_if_exists};
+use crate::vfs::{Access, File, Vfs, is_desktop_metadata, open_if_exists};
 
 pub(super) use catch_up::CaughtUp;
 #[cfg(feature = "lab")]
@@ -47,8 +46,8 @@ pub(crate) struct LoadedStore {
     /// The offset up to which the manifest is known to be on stable storage.
     pub(super) manifest_promised: u64,
     pub(super) manifest_tail: Option<DroppedTail>,
-    pub(super) logs: Vec<OpenLog>,
-    pub(super) verdict: LogVerdict,
+    pub(super) wals: Vec<OpenWal>,
+    pub(super) verdict: WalVerdict,
     pub(super) memtable: Arc<Memtable>,
     pub(super) memtable_writer: MemtableWriter,
     /// Empty unless the store was loaded for a [`ReadPlan`].
@@ -69,10 +68,10 @@ pub(crate) struct LoadedStore {
 }
 
 /// A WAL that the manifest lists.
-pub(super) struct OpenLog {
+pub(super) struct OpenWal {
     pub(super) meta: LogMeta,
     pub(super) file: Arc<dyn File>,
-    pub(super) facts: LogFacts,
+    pub(super) facts: WalFacts,
     /// The end offset of the last replayed record; 0 if there is none.
     pub(super) records_end: u64,
 }
@@ -88,7 +87,7 @@ impl LoadedStore {
 
     /// Whether the last writer closed the store cleanly, and it has not changed since.
     pub(super) fn is_clean(&self) -> bool {
-        let close = self.logs.last().and_then(|log| log.facts.scan.closed.as_ref());
+        let close = self.wals.last().and_then(|wal| wal.facts.scan.closed.as_ref());
         let manifest = (self.manifest_header.number, self.manifest_end);
         self.verdict.closed
             && self.manifest_tail.is_none()
@@ -108,9 +107,9 @@ impl LoadedStore {
     /// Whether writing can continue in the last WAL: it was closed cleanly, has the current format
     /// version, and belongs to this store alone.
     pub(super) fn can_continue(&self) -> Result<bool> {
-        let Some(log) = self.logs.last() else { return Ok(false) };
-        let is_current = log.facts.scan.header.version == BASE_VERSION;
-        Ok(self.is_clean() && is_current && !log.file.has_other_links()?)
+        let Some(wal) = self.wals.last() else { return Ok(false) };
+        let is_current = wal.facts.scan.header.version == BASE_VERSION;
+        Ok(self.is_clean() && is_current && !wal.file.has_other_links()?)
     }
 
     /// Whether the store predates keyspaces and has keys that would be mistaken for
@@ -121,8 +120,8 @@ impl LoadedStore {
         }
         let mut entries = self.memtable.iter();
         entries.last();
-        let in_log = entries.valid() && Keyspace::has_prefix(entries.key().0);
-        in_log || self.state.tables().any(|(_, table)| Keyspace::has_prefix(&table.largest.user))
+        let in_wal = entries.valid() && Keyspace::has_prefix(entries.key().0);
+        in_wal || self.state.tables().any(|(_, table)| Keyspace::has_prefix(&table.largest.user))
     }
 
     /// The unsynced tails that were dropped.
@@ -173,10 +172,10 @@ pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<Miss
             // These files prove that the store was fully created, so a missing CURRENT is
             // corruption. Only an interrupted creation may be repeated (Rule 9 in
             // docs/internals/durability.md).
-            FileName::Table(_) | FileName::TableAside(_) | FileName::OldLog(_) => {
+            FileName::Table(_) | FileName::TableAside(_) | FileName::OldWal(_) => {
                 return Err(missing(&name));
             }
-            FileName::Log(_) if is_used_log(vfs, &dir.join(&name))? => return Err(missing(&name)),
+            FileName::Log(_) if is_used_wal(vfs, &dir.join(&name))? => return Err(missing(&name)),
             FileName::Other if unfinished && filename::is_settings(&name) => {}
             FileName::Other if name == filename::RESERVE || is_desktop_metadata(&name) => {}
             FileName::Other => taken = Some(name),
@@ -197,7 +196,7 @@ pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<Miss
 }
 
 /// Whether a WAL has been written to. A WAL that another process has just removed counts as unused.
-fn is_used_log(vfs: &dyn Vfs, path: &Path) -> Result<bool> {
+fn is_used_wal(vfs: &dyn Vfs, path: &Path) -> Result<bool> {
     match vfs.open(path, Access::Read) {
         Ok(file) => Ok(!record::is_blank(&*file)?),
         Err(error) if error.is_not_found() => Ok(false),
@@ -208,9 +207,9 @@ fn is_used_log(vfs: &dyn Vfs, path: &Path) -> Result<bool> {
 /// Whether a WAL that the manifest does not list belongs to this store and can be removed: it was
 /// dropped, or created and never used. WALs of other stores, or with unreadable headers, are left
 /// alone.
-pub(super) fn log_is_left_over(vfs: &dyn Vfs, path: &Path, store: StoreId) -> Result<bool> {
+pub(super) fn wal_is_left_over(vfs: &dyn Vfs, path: &Path, store: StoreId) -> Result<bool> {
     let file = vfs.open(path, Access::Read)?;
-    match record::none_if_damaged(record::read_header(&*file, FileKind::Wal))? {
+    match record::none_if_corrupt(record::read_header(&*file, FileKind::Wal))? {
         Some(header) if header.store == store => Ok(true),
         // A WAL with another store id may be left from an interrupted attempt to create this store.
         // It can be removed if it has no records.
@@ -278,24 +277,24 @@ fn load_state(
     // In a store from before keyspaces, a user key may look like a keyspace's prefix.
     let plan = if store.comparator == STORE_ORDER { plan } else { None };
     let mut replay = Replay::new(state.last_seqno, plan);
-    let mut logs: Vec<OpenLog> = Vec::new();
+    let mut wals: Vec<OpenWal> = Vec::new();
     let mut gapless = true;
-    for log in state.logs.values() {
-        let mut log = open_log(vfs, dir, store.id, log.clone(), access, |file, header, end| {
-            replay.log(file, header, end, gapless)
+    for wal in state.logs.values() {
+        let mut wal = open_wal(vfs, dir, store.id, wal.clone(), access, |file, header, end| {
+            replay.wal(file, header, end, gapless)
         })?;
-        log.records_end = replay.records_end;
+        wal.records_end = replay.records_end;
         // Once a WAL is incomplete, later WALs are not replayed (Rule 4 in docs/internals/durability.md).
-        gapless = gapless && log.facts.ending().is_complete();
-        logs.push(log);
+        gapless = gapless && wal.facts.ending().is_complete();
+        wals.push(wal);
     }
 
     // Decide whether the ends of the manifest and the WALs are torn tails or corruption.
-    let marks = logs.iter().filter_map(|log| log.facts.scan.manifest_promise).max();
+    let marks = wals.iter().filter_map(|wal| wal.facts.scan.manifest_promise).max();
     let manifest_tail = manifest.validate(marks)?;
-    let facts: Vec<LogFacts> = logs.iter().map(|log| log.facts.clone()).collect();
-    let verdict = validate::validate_logs(&facts, state.log_synced)?;
-    check_unlisted_logs(vfs, dir, store.id, state, &names)?;
+    let facts: Vec<WalFacts> = wals.iter().map(|wal| wal.facts.clone()).collect();
+    let verdict = validate::validate_wals(&facts, state.wal_synced)?;
+    check_unlisted_wals(vfs, dir, store.id, state, &names)?;
 
     let Replay { last_seqno, bytes: replayed_bytes, last_time_mark_ms, .. } = replay;
     let (memtable, memtable_writer, cutoffs) = replay.finish();
@@ -312,7 +311,7 @@ fn load_state(
             marks,
         ),
         manifest_tail,
-        logs,
+        wals,
         verdict,
         memtable,
         memtable_writer,
@@ -437,15 +436,15 @@ fn check_tables_exist(dir: &Path, state: &State, names: &[String]) -> Result<()>
     Ok(())
 }
 
-fn open_log(
+fn open_wal(
     vfs: &dyn Vfs,
     dir: &Path,
     store: StoreId,
-    log: crate::format::state::LogState,
+    wal: crate::format::state::LogState,
     access: Access,
     scan: impl FnOnce(&dyn File, &Header, Option<u64>) -> Result<LogScan>,
-) -> Result<OpenLog> {
-    let meta = log.meta;
+) -> Result<OpenWal> {
+    let meta = wal.meta;
     let path = dir.join(filename::log(meta.number));
     let file = open_referenced(vfs, &path, access, "the manifest")?;
 
@@ -462,14 +461,14 @@ fn open_log(
         return Err(Error::corruption(path, 0, detail));
     }
 
-    let scan = scan(&*file, &header, log.end)?;
-    let facts = LogFacts { path, number: meta.number, recorded_end: log.end, scan };
-    Ok(OpenLog { meta, file, facts, records_end: 0 })
+    let scan = scan(&*file, &header, wal.end)?;
+    let facts = WalFacts { path, number: meta.number, recorded_end: wal.end, scan };
+    Ok(OpenWal { meta, file, facts, records_end: 0 })
 }
 
 /// Fails if a WAL of this store contains a frame although no edit ever added or dropped it. In that
 /// case the manifest is not the store's latest.
-fn check_unlisted_logs(
+fn check_unlisted_wals(
     vfs: &dyn Vfs,
     dir: &Path,
     store: StoreId,
@@ -478,13 +477,13 @@ fn check_unlisted_logs(
 ) -> Result<()> {
     for name in names {
         let FileName::Log(number) = filename::parse(name) else { continue };
-        if number <= state.logs_dropped_upto || state.logs.contains_key(&number) {
+        if number <= state.wals_dropped_upto || state.logs.contains_key(&number) {
             continue;
         }
         let path = dir.join(name);
         // An active writer may have created and dropped this WAL since the manifest was read.
         let Some(file) = open_if_exists(vfs, &path)? else { continue };
-        if let Some(header) = record::none_if_damaged(record::read_header(&*file, FileKind::Wal))?
+        if let Some(header) = record::none_if_corrupt(record::read_header(&*file, FileKind::Wal))?
             && header.store == store
             && record::has_frame(&*file, header.id)?
         {
@@ -505,7 +504,7 @@ impl Recovery {
             created: false,
             clean,
             last_seqno: loaded.last_seqno,
-            logs: loaded.logs.len() as u64,
+            logs: loaded.wals.len() as u64,
             replayed_bytes: loaded.replayed_bytes,
             dropped: loaded.dropped(),
             network: None,

@@ -34,7 +34,7 @@ pub(super) fn remove_orphans(
             FileName::Table(number) => state.tree.table(number).is_none(),
             FileName::Log(number) => {
                 !state.logs.contains_key(&number)
-                    && load::log_is_left_over(&*files.vfs, &files.path(&name), files.store)?
+                    && load::wal_is_left_over(&*files.vfs, &files.path(&name), files.store)?
             }
             // Older manifests are kept as history, but a newly created store has no history.
             FileName::Manifest(number) => {
@@ -43,7 +43,7 @@ pub(super) fn remove_orphans(
             FileName::TableAside(_) => !filename::is_table_kept(&name),
             FileName::CurrentTemp | FileName::CheckpointTemp => true,
             FileName::Other => name == filename::SETTINGS_TEMP,
-            FileName::OldLog(_) | FileName::Current | FileName::Lock => false,
+            FileName::OldWal(_) | FileName::Current | FileName::Lock => false,
         };
         if !is_orphan {
             continue;
@@ -52,7 +52,7 @@ pub(super) fn remove_orphans(
         let path = files.path(&name);
         let removed = match filename::parse(&name) {
             FileName::Log(number) if number <= flushed => {
-                files.vfs.rename(&path, &files.path(filename::old_log(number)))
+                files.vfs.rename(&path, &files.path(filename::old_wal(number)))
             }
             _ => files.vfs.remove(&path),
         };
@@ -73,7 +73,7 @@ pub(super) fn remove_earlier_attempts(files: &FileManager, mut names: Vec<String
     for name in names {
         let path = files.path(&name);
         let is_left_over = match filename::parse(&name) {
-            FileName::Log(_) => load::log_is_left_over(&*files.vfs, &path, files.store)?,
+            FileName::Log(_) => load::wal_is_left_over(&*files.vfs, &path, files.store)?,
             FileName::Manifest(_) | FileName::CurrentTemp => true,
             _ => false,
         };

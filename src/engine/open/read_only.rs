@@ -59,7 +59,7 @@ pub(crate) struct DurableTables {
     pub(crate) version: Arc<Version>,
     /// The last sequence number in the SSTables.
     pub(crate) seqno: SeqNo,
-    pub(crate) log: LogMeta,
+    pub(crate) wal: LogMeta,
     /// The manifest's file number and end offset.
     pub(crate) manifest: (FileNumber, u64),
     /// The last sequence number in the WALs.
@@ -73,8 +73,8 @@ impl DurableTables {
         version: Arc<Version>,
         logged_seqno: SeqNo,
     ) -> Self {
-        let log = state.logs.values().next().map(|log| log.meta).unwrap_or_default();
-        DurableTables { version, seqno: state.last_seqno, log, manifest, logged_seqno }
+        let wal = state.logs.values().next().map(|wal| wal.meta).unwrap_or_default();
+        DurableTables { version, seqno: state.last_seqno, wal, manifest, logged_seqno }
     }
 }
 
@@ -176,22 +176,22 @@ impl StoreReader {
 
 /// A torn tail or corruption that a reader has found, but that may only be a write in progress.
 #[derive(PartialEq)]
-enum SuspectedDamage {
+enum SuspectedCorruption {
     Tails(Vec<DroppedTail>),
-    Damage(Corruption),
+    Corruption(Corruption),
 }
 
 /// Rechecks suspected corruption before a reader accepts it as real.
 struct Recheck<'a> {
     runtime: &'a dyn Runtime,
-    suspected: Option<SuspectedDamage>,
+    suspected: Option<SuspectedCorruption>,
     checks: usize,
 }
 
 impl Recheck<'_> {
     /// Returns true once all checks have found the same `suspected` result. Otherwise sleeps until
     /// the next check is due, and returns false.
-    fn confirm(&mut self, suspected: SuspectedDamage) -> bool {
+    fn confirm(&mut self, suspected: SuspectedCorruption) -> bool {
         if self.suspected.as_ref() != Some(&suspected) {
             self.suspected = Some(suspected);
             self.checks = 0;
@@ -218,7 +218,7 @@ fn load_with_retries<T>(
     for _ in 0..READ_ATTEMPTS_MAX {
         let attempt = load_read_only(vfs, dir, plan).and_then(|loaded| {
             let dropped = loaded.dropped();
-            if dropped.is_empty() || recheck.confirm(SuspectedDamage::Tails(dropped)) {
+            if dropped.is_empty() || recheck.confirm(SuspectedCorruption::Tails(dropped)) {
                 return make(loaded).map(Some);
             }
             // The tail may belong to a write that is in progress, so the loop loads the store again.
@@ -229,7 +229,7 @@ fn load_with_retries<T>(
             Ok(Some(result)) => return Ok(result),
             Ok(None) | Err(Error::Moved { .. }) => {}
             Err(Error::Corruption(found)) => {
-                if recheck.confirm(SuspectedDamage::Damage(found.clone())) {
+                if recheck.confirm(SuspectedCorruption::Corruption(found.clone())) {
                     return Err(Error::Corruption(found));
                 }
             }

@@ -20,7 +20,7 @@
 
 use std::sync::Arc;
 
-use super::load::{LoadedStore, OpenLog};
+use super::load::{LoadedStore, OpenWal};
 use super::validate::promised_for;
 use crate::engine::counters::HandleCounters;
 use crate::engine::tree::files::{FIRST_FRAME, FileManager, WriteFailure};
@@ -52,7 +52,7 @@ pub(super) fn recover(
         manifest.require_rollover();
     }
 
-    let mut unsynced: u64 = loaded.logs.iter().map(|log| unsynced_size(loaded, log)).sum();
+    let mut unsynced: u64 = loaded.wals.iter().map(|wal| unsynced_size(loaded, wal)).sum();
     let lacks_room = |(free, _)| free < unsynced + SPARE_SPACE;
     let is_in_place = unsynced > SPARE_SPACE && files.vfs.space(&files.dir).is_some_and(lacks_room);
     if is_in_place {
@@ -63,9 +63,9 @@ pub(super) fn recover(
     let fill = if unsynced > ZEROS_SIZE_MAX { Fill::Reserve } else { Fill::Zeros };
     // Reserve room for one extra time record per old WAL. Copying may start in the middle of a WAL,
     // and the wall-clock time of the copied records must then be written again.
-    let needed = unsynced + TIME_MARK_SIZE * loaded.logs.len() as u64;
-    let (log, log_file) = files.create_log(fill, needed, 0)?;
-    let mut wal = Wal::fresh(files, counters, log, log_file);
+    let needed = unsynced + TIME_MARK_SIZE * loaded.wals.len() as u64;
+    let (meta, wal_file) = files.create_wal(fill, needed, 0)?;
+    let mut wal = Wal::fresh(files, counters, meta, wal_file);
 
     // A store that was closed cleanly needs a new WAL only if its format changes, or if a copy
     // shares its files.
@@ -73,19 +73,19 @@ pub(super) fn recover(
     let mut edit = Edit { reason, ..Edit::default() };
     if unsynced > 0 {
         // Steps 4a and 4b: add the new WAL to the manifest, and rewrite the records in it.
-        let edit = Edit { logs_added: vec![log], ..edit.clone() };
+        let edit = Edit { logs_added: vec![meta], ..edit.clone() };
         manifest.append(edit).map_err(WriteFailure::into_error)?;
         rewrite_unsynced(&mut wal, loaded)?;
         // Rule 7 in docs/internals/durability.md: replayed writes are durable before they can be read.
         wal.sync_written()?;
     } else {
         // There is nothing to rewrite, so the edit of step 4c also adds the new WAL.
-        edit.logs_added = vec![log];
+        edit.logs_added = vec![meta];
     }
 
     // Step 4c: end the old WALs.
     // Rule 4 in docs/internals/durability.md: the edit that adds the next WAL records where the old WALs end.
-    end_logs(&mut edit, loaded, is_in_place);
+    end_wals(&mut edit, loaded, is_in_place);
     manifest.append(edit).map_err(WriteFailure::into_error)?;
 
     // Step 4d: write the sync mark.
@@ -97,12 +97,12 @@ pub(super) fn recover(
 }
 
 /// Returns the offset up to which a WAL is known to be on stable storage.
-fn durable_end(loaded: &LoadedStore, log: &OpenLog) -> u64 {
-    let scan = &log.facts.scan;
-    let number = log.meta.number;
+fn durable_end(loaded: &LoadedStore, wal: &OpenWal) -> u64 {
+    let scan = &wal.facts.scan;
+    let number = wal.meta.number;
     // If any part of a later WAL is recorded as synced, all of this WAL is synced.
-    let mut later = loaded.logs.iter().filter(|later| later.meta.number > number);
-    let by_manifest = loaded.state.log_synced;
+    let mut later = loaded.wals.iter().filter(|later| later.meta.number > number);
+    let by_manifest = loaded.state.wal_synced;
     if by_manifest.is_some_and(|(promised, _)| promised > number)
         || later.any(|later| later.facts.scan.promised > 0)
     {
@@ -112,31 +112,31 @@ fn durable_end(loaded: &LoadedStore, log: &OpenLog) -> u64 {
 }
 
 /// Returns the size of a WAL's replayed records that are not known to be synced.
-fn unsynced_size(loaded: &LoadedStore, log: &OpenLog) -> u64 {
-    match log.facts.recorded_end {
+fn unsynced_size(loaded: &LoadedStore, wal: &OpenWal) -> u64 {
+    match wal.facts.recorded_end {
         Some(_) => 0,
-        None => log.records_end.saturating_sub(durable_end(loaded, log)),
+        None => wal.records_end.saturating_sub(durable_end(loaded, wal)),
     }
 }
 
 /// Records the end of each WAL in the edit.
-fn end_logs(edit: &mut Edit, loaded: &LoadedStore, is_in_place: bool) {
-    for (index, log) in loaded.logs.iter().enumerate() {
-        if log.facts.recorded_end.is_some() {
+fn end_wals(edit: &mut Edit, loaded: &LoadedStore, is_in_place: bool) {
+    for (index, wal) in loaded.wals.iter().enumerate() {
+        if wal.facts.recorded_end.is_some() {
             continue;
         }
-        let number = log.meta.number;
+        let number = wal.meta.number;
         if index >= loaded.verdict.live {
             // This WAL follows an incomplete WAL, so record it as empty. Its file stays until the
             // next flush.
-            edit.logs_ended.push((number, FIRST_FRAME));
-        } else if log.records_end == 0 {
+            edit.wals_ended.push((number, FIRST_FRAME));
+        } else if wal.records_end == 0 {
             // This WAL has no records: the handle that created it wrote nothing.
             edit.logs_dropped.push(number);
-        } else if is_in_place && unsynced_size(loaded, log) > 0 {
-            edit.logs_ended.push((number, log.records_end));
+        } else if is_in_place && unsynced_size(loaded, wal) > 0 {
+            edit.wals_ended.push((number, wal.records_end));
         } else {
-            edit.logs_ended.push((number, durable_end(loaded, log)));
+            edit.wals_ended.push((number, durable_end(loaded, wal)));
         }
     }
 }
@@ -144,37 +144,37 @@ fn end_logs(edit: &mut Edit, loaded: &LoadedStore, is_in_place: bool) {
 /// Writes the replayed records that are not known to be synced over themselves, and syncs them.
 fn rewrite_in_place(loaded: &LoadedStore) -> Result<()> {
     let mut buffer = vec![0; CHUNK_SIZE];
-    for log in loaded.logs.iter().filter(|log| unsynced_size(loaded, log) > 0) {
-        for offset in (durable_end(loaded, log)..log.records_end).step_by(CHUNK_SIZE) {
-            let size = (log.records_end - offset).min(CHUNK_SIZE as u64) as usize;
+    for wal in loaded.wals.iter().filter(|wal| unsynced_size(loaded, wal) > 0) {
+        for offset in (durable_end(loaded, wal)..wal.records_end).step_by(CHUNK_SIZE) {
+            let size = (wal.records_end - offset).min(CHUNK_SIZE as u64) as usize;
             let chunk = &mut buffer[..size];
-            if log.file.read_at(chunk, offset)? < size {
-                return Err(Error::corruption(log.file.path(), offset, "the file has shrunk"));
+            if wal.file.read_at(chunk, offset)? < size {
+                return Err(Error::corruption(wal.file.path(), offset, "the file has shrunk"));
             }
-            log.file.write_at(chunk, offset)?;
+            wal.file.write_at(chunk, offset)?;
         }
-        log.file.sync()?;
+        wal.file.sync()?;
     }
     Ok(())
 }
 
 /// Copies the replayed records that are not known to be synced to the new WAL.
 fn rewrite_unsynced(wal: &mut Wal, loaded: &LoadedStore) -> Result<()> {
-    for log in loaded.logs.iter().filter(|log| unsynced_size(loaded, log) > 0) {
-        let end = durable_end(loaded, log);
-        let header = &log.facts.scan.header;
+    for old in loaded.wals.iter().filter(|old| unsynced_size(loaded, old) > 0) {
+        let end = durable_end(loaded, old);
+        let header = &old.facts.scan.header;
         let mut time = None;
-        record::scan_log(&*log.file, header, None, &mut |offset, kind, payload| {
+        record::scan_log(&*old.file, header, None, &mut |offset, kind, payload| {
             if kind == FrameKind::Time {
                 time = TimePayload::decode(payload).ok();
             }
-            if kind != FrameKind::Batch || offset < end || offset >= log.records_end {
+            if kind != FrameKind::Batch || offset < end || offset >= old.records_end {
                 return Ok(());
             }
 
             let Some((first, batch)) = payload.split_first_chunk() else {
                 let detail = "a batch record has no sequence number";
-                return Err(Error::corruption(log.file.path(), offset, detail));
+                return Err(Error::corruption(old.file.path(), offset, detail));
             };
             let first = SeqNo(u64::from_le_bytes(*first));
             if let Some(time) = time {

@@ -15,12 +15,12 @@ use std::path::PathBuf;
 use crate::engine::stats::DroppedTail;
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::Error;
-use crate::record::{self, LogContinuity, LogEnding, LogScan};
+use crate::record::{self, LogScan, WalContinuity, WalEnding};
 use crate::types::FileNumber;
 
 /// The scan result and manifest data from which a WAL is validated.
 #[derive(Clone, Debug)]
-pub(super) struct LogFacts {
+pub(super) struct WalFacts {
     pub(super) path: PathBuf,
     pub(super) number: FileNumber,
     /// The WAL's end offset, if an earlier recovery has recorded it.
@@ -28,9 +28,9 @@ pub(super) struct LogFacts {
     pub(super) scan: LogScan,
 }
 
-impl LogFacts {
-    pub(super) fn ending(&self) -> LogEnding {
-        LogEnding {
+impl WalFacts {
+    pub(super) fn ending(&self) -> WalEnding {
+        WalEnding {
             recorded_end: self.recorded_end,
             valid_end: self.scan.valid_end,
             is_ended: self.scan.ended,
@@ -39,14 +39,14 @@ impl LogFacts {
         }
     }
 
-    fn damage(&self, offset: u64, detail: impl Into<String>) -> Error {
+    fn corruption(&self, offset: u64, detail: impl Into<String>) -> Error {
         Error::corruption(&self.path, offset, detail)
     }
 }
 
 /// The result of validating WALs in which no corruption was found.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct LogVerdict {
+pub(super) struct WalVerdict {
     /// The number of live WALs, counted from the oldest. The last of them may have a torn tail.
     pub(super) live: usize,
     /// Whether the last WAL was closed cleanly and nothing was dropped.
@@ -57,52 +57,52 @@ pub(super) struct LogVerdict {
 
 /// Validates the WALs, given oldest first. `promised` is the WAL and offset that the manifest
 /// records as synced.
-pub(super) fn validate_logs(
-    logs: &[LogFacts],
+pub(super) fn validate_wals(
+    wals: &[WalFacts],
     promised: Option<(FileNumber, u64)>,
-) -> Result<LogVerdict, Error> {
-    let mut verdict = LogVerdict { live: logs.len(), closed: false, dropped: Vec::new() };
-    let endings: Vec<_> = logs.iter().map(LogFacts::ending).collect();
-    for (index, log) in logs.iter().enumerate() {
-        let later = &logs[index + 1..];
-        if let Some(end) = log.recorded_end {
-            check_recorded_end(log, end)?;
+) -> Result<WalVerdict, Error> {
+    let mut verdict = WalVerdict { live: wals.len(), closed: false, dropped: Vec::new() };
+    let endings: Vec<_> = wals.iter().map(WalFacts::ending).collect();
+    for (index, wal) in wals.iter().enumerate() {
+        let later = &wals[index + 1..];
+        if let Some(end) = wal.recorded_end {
+            check_recorded_end(wal, end)?;
             continue;
         }
 
-        let by_manifest = promised_for(log.number, promised);
-        check_promised(log, log.scan.promised.max(by_manifest))?;
+        let by_manifest = promised_for(wal.number, promised);
+        check_promised(wal, wal.scan.promised.max(by_manifest))?;
         let continuity = record::continuity(&endings, index);
-        if continuity == LogContinuity::Complete {
+        if continuity == WalContinuity::Complete {
             continue;
         }
 
         // The WAL is incomplete. That is corruption unless a crash explains it.
-        check_no_bit_flip(log)?;
-        if log.scan.ended {
+        check_no_bit_flip(wal)?;
+        if wal.scan.ended {
             return Err(
-                log.damage(log.scan.valid_end, "unexpected bytes after the WAL's end frame")
+                wal.corruption(wal.scan.valid_end, "unexpected bytes after the WAL's end frame")
             );
         }
-        if let LogContinuity::Contradicted(next) = continuity {
+        if let WalContinuity::Contradicted(next) = continuity {
             let detail = format!(
                 "the WAL is truncated here, but WAL {} records that it was synced to its end",
-                logs[next].number
+                wals[next].number
             );
-            return Err(log.damage(log.scan.valid_end, detail));
+            return Err(wal.corruption(wal.scan.valid_end, detail));
         }
 
         // This is the last live WAL. No data after this point is recorded as synced, in this WAL or
         // in later WALs.
         verdict.live = index + 1;
-        verdict.closed = later.is_empty() && log.scan.closed.is_some();
-        if let Some(tail) = dropped_tail(log) {
+        verdict.closed = later.is_empty() && wal.scan.closed.is_some();
+        if let Some(tail) = dropped_tail(wal) {
             verdict.dropped.push(tail);
         }
-        for log in later {
-            check_no_bit_flip(log)?;
-            if log.scan.has_frames() {
-                verdict.dropped.push(dropped_whole_log(log));
+        for wal in later {
+            check_no_bit_flip(wal)?;
+            if wal.scan.has_frames() {
+                verdict.dropped.push(dropped_whole_wal(wal));
             }
         }
         return Ok(verdict);
@@ -120,40 +120,40 @@ pub(super) fn promised_for(number: FileNumber, promise: Option<(FileNumber, u64)
 }
 
 /// Checks that a WAL with a recorded end is valid up to exactly that offset.
-fn check_recorded_end(log: &LogFacts, end: u64) -> Result<(), Error> {
-    match &log.scan.first_bad {
-        Some(bad) => Err(log.damage(bad.offset, &bad.detail)),
-        None if log.scan.valid_end != end => {
+fn check_recorded_end(wal: &WalFacts, end: u64) -> Result<(), Error> {
+    match &wal.scan.first_bad {
+        Some(bad) => Err(wal.corruption(bad.offset, &bad.detail)),
+        None if wal.scan.valid_end != end => {
             let detail = format!("the WAL ends here, but recovery recorded its end at {end:#x}");
-            Err(log.damage(log.scan.valid_end, detail))
+            Err(wal.corruption(wal.scan.valid_end, detail))
         }
         None => Ok(()),
     }
 }
 
-fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
+fn check_promised(wal: &WalFacts, promised: u64) -> Result<(), Error> {
     // The WAL must be valid at least up to the offset that is recorded as synced (Rule 1 in
     // docs/internals/durability.md).
-    if promised <= log.scan.valid_end {
+    if promised <= wal.scan.valid_end {
         return Ok(());
     }
-    let what = log.scan.first_bad.as_ref().map_or("zeros", |bad| bad.detail.as_str());
+    let what = wal.scan.first_bad.as_ref().map_or("zeros", |bad| bad.detail.as_str());
     let detail = format!("{what}, although everything before {promised:#x} was synced");
-    Err(log.damage(log.scan.valid_end, detail))
+    Err(wal.corruption(wal.scan.valid_end, detail))
 }
 
-fn check_no_bit_flip(log: &LogFacts) -> Result<(), Error> {
+fn check_no_bit_flip(wal: &WalFacts) -> Result<(), Error> {
     // Rule 1 in docs/internals/durability.md: a crash tears and loses sectors, but does not flip bits.
-    if let Some(bad) = &log.scan.first_bad
+    if let Some(bad) = &wal.scan.first_bad
         && bad.flipped.is_some()
     {
-        return Err(log.damage(bad.offset, &bad.detail));
+        return Err(wal.corruption(bad.offset, &bad.detail));
     }
     Ok(())
 }
 
-fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
-    let bad = log.scan.first_bad.as_ref()?;
+fn dropped_tail(wal: &WalFacts) -> Option<DroppedTail> {
+    let bad = wal.scan.first_bad.as_ref()?;
     let reason = match bad.frames_after {
         0 => format!("torn tail: {}", bad.detail),
         count => format!(
@@ -161,15 +161,15 @@ fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
             bad.detail
         ),
     };
-    let bytes = log.scan.size - bad.offset;
-    Some(DroppedTail { path: log.path.clone(), offset: bad.offset, bytes, reason })
+    let bytes = wal.scan.size - bad.offset;
+    Some(DroppedTail { path: wal.path.clone(), offset: bad.offset, bytes, reason })
 }
 
-fn dropped_whole_log(log: &LogFacts) -> DroppedTail {
+fn dropped_whole_wal(wal: &WalFacts) -> DroppedTail {
     let offset = FIRST_FRAME;
-    let bytes = log.scan.size - offset;
+    let bytes = wal.scan.size - offset;
     let reason = DroppedTail::IGNORED_WAL.to_owned();
-    DroppedTail { path: log.path.clone(), offset, bytes, reason }
+    DroppedTail { path: wal.path.clone(), offset, bytes, reason }
 }
 
 /// Returns the offset up to which a manifest is known to be on stable storage, as recorded in its

@@ -59,7 +59,7 @@ pub(crate) struct FileManager {
     /// it fills.
     log_size: u64,
     /// The size that the WAL of a full memtable usually has, in bytes.
-    full_log_size: u64,
+    full_wal_size: u64,
     /// The bits for each key in the Bloom filters of new SSTables.
     bloom_bits: u32,
     block_settings: BlockSettings,
@@ -82,7 +82,7 @@ pub(crate) struct ManifestTotals {
 pub(crate) struct SyncedOffsets {
     /// The live WAL and its synced offset. `None` until this WAL and all older WALs have been
     /// synced.
-    pub(crate) log: Mutex<Option<(FileNumber, u64)>>,
+    pub(crate) wal: Mutex<Option<(FileNumber, u64)>>,
     /// The manifest that CURRENT points to, and its synced offset.
     pub(crate) manifest: Mutex<(FileNumber, u64)>,
     /// Whether the live WAL needs a new sync mark (a frame that records the synced offsets),
@@ -105,7 +105,7 @@ impl FileManager {
             dir: dir.to_owned(),
             store,
             log_size: options.log_size,
-            full_log_size: (options.memtable_size_max() / 8).saturating_mul(9),
+            full_wal_size: (options.memtable_size_max() / 8).saturating_mul(9),
             bloom_bits: options.bloom_bits(),
             block_settings: options.block_settings(),
             next: AtomicU64::new(next.0),
@@ -138,7 +138,7 @@ impl FileManager {
         self.dir.join(name.as_ref())
     }
 
-    pub(crate) fn log_path(&self, number: FileNumber) -> PathBuf {
+    pub(crate) fn wal_path(&self, number: FileNumber) -> PathBuf {
         self.path(filename::log(number))
     }
 
@@ -190,8 +190,8 @@ impl FileManager {
 
     /// Returns by how many bytes a WAL of `size` bytes grows if it is not filled with zeros. Each
     /// growth costs two fsyncs, so the steps are large until the WAL can hold a full memtable.
-    pub(crate) fn log_growth(&self, size: u64) -> u64 {
-        let missing = self.full_log_size.saturating_sub(size);
+    pub(crate) fn wal_growth(&self, size: u64) -> u64 {
+        let missing = self.full_wal_size.saturating_sub(size);
         self.within_free_space(missing.clamp(size / 4, 3 * size))
     }
 
@@ -212,7 +212,7 @@ impl FileManager {
     ///
     /// The WAL has room for `needed` bytes of records, or for `expected` bytes if the disk has
     /// space.
-    pub(crate) fn create_log(
+    pub(crate) fn create_wal(
         &self,
         fill: Fill,
         needed: u64,
@@ -221,10 +221,10 @@ impl FileManager {
         let size_for = |room: u64| (FIRST_FRAME + room + TAIL_ROOM).next_multiple_of(4096);
         let size = self.log_size.max(size_for(needed));
         let mut meta = LogMeta { number: self.new_number(), id: self.new_id(), size };
-        let path = self.log_path(meta.number);
+        let path = self.wal_path(meta.number);
         let file = self.vfs.create(&path)?;
 
-        if let Err(error) = self.initialize_log(&*file, &mut meta, fill, size_for(expected)) {
+        if let Err(error) = self.initialize_wal(&*file, &mut meta, fill, size_for(expected)) {
             // Remove the file, which nothing references yet. If the removal fails too, the next
             // open removes the file.
             let _ = self.vfs.remove(&path);
@@ -235,7 +235,7 @@ impl FileManager {
 
     /// Allocates a new WAL, writes its header, and makes it durable. Raises `meta.size` to
     /// `preferred_size` if the disk has that much space.
-    fn initialize_log(
+    fn initialize_wal(
         &self,
         file: &dyn File,
         meta: &mut LogMeta,
@@ -263,7 +263,7 @@ impl FileManager {
 
         let header = Header { version, ..self.header(FileKind::Manifest, number, id) }.encode();
         if let Err(error) = file.write_at(&header, 0) {
-            // Remove the file, as in `create_log`.
+            // Remove the file, as in `create_wal`.
             let _ = self.vfs.remove(&path);
             return Err(error);
         }

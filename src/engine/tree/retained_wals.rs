@@ -40,7 +40,7 @@ const TRIES_MAX: u32 = 100;
 
 /// Maximum number of removed WALs that still take space. Beyond that, the oldest is freed all at
 /// once.
-const REMOVED_LOGS_MAX: usize = 4;
+const REMOVED_WALS_MAX: usize = 4;
 
 /// The retained WALs of an open store.
 #[derive(Debug)]
@@ -77,21 +77,21 @@ impl RetainedWals {
     ///
     /// If the store `is_closing`, `logs` do not count towards that limit. Without the flush they
     /// would have stayed live, beside all the older WALs.
-    pub(crate) fn keep(&self, files: &FileManager, logs: &[FileNumber], is_closing: bool) {
+    pub(crate) fn keep(&self, files: &FileManager, wals: &[FileNumber], is_closing: bool) {
         let vfs = &*files.vfs;
-        for log in logs {
-            let path = files.log_path(*log);
+        for wal in wals {
+            let path = files.wal_path(*wal);
             // If this fails, the next open retries it.
             if self.size_max == 0 {
                 self.remove(files, &path);
             } else {
-                let _ = vfs.rename(&path, &files.path(filename::old_log(*log)));
+                let _ = vfs.rename(&path, &files.path(filename::old_wal(*wal)));
             }
         }
 
         let space_max = usable_space(files);
-        let all = newest_first(vfs, &files.dir, is_old_log);
-        let count = self.count_fitting(vfs, &all, logs.len(), is_closing, space_max);
+        let all = newest_first(vfs, &files.dir, is_old_wal);
+        let count = self.count_fitting(vfs, &all, wals.len(), is_closing, space_max);
 
         // Remove the oldest first, so that the remaining WALs have no gap.
         for path in all[count..].iter().rev() {
@@ -106,17 +106,17 @@ impl RetainedWals {
 
     /// Notes that a retained WAL has `size` bytes before its end frame. The writer may still have it
     /// open, which would prevent its truncation.
-    pub(crate) fn trim_when_closed(&self, log: FileNumber, size: u64) {
+    pub(crate) fn trim_when_closed(&self, wal: FileNumber, size: u64) {
         if self.size_max > 0 {
-            self.untrimmed.lock().push((log, size + TAIL_ROOM));
+            self.untrimmed.lock().push((wal, size + TAIL_ROOM));
         }
     }
 
     /// Releases the unused space of the noted WALs. If a reader has one open, the next flush does that.
     pub(crate) fn trim_closed(&self, files: &FileManager) {
         let untrimmed = std::mem::take(&mut *self.untrimmed.lock());
-        for (log, used) in untrimmed {
-            if let Ok(file) = files.vfs.open(&files.path(filename::old_log(log)), Access::ReadWrite)
+        for (wal, used) in untrimmed {
+            if let Ok(file) = files.vfs.open(&files.path(filename::old_wal(wal)), Access::ReadWrite)
                 && file.size().is_ok_and(|size| size >= used + TRIM_SIZE)
             {
                 file.trim_unshared(used);
@@ -198,7 +198,7 @@ impl RetainedWals {
     fn remove(&self, files: &FileManager, path: &Path) {
         // If the live WAL has never been synced, no writer is waiting for fsyncs, so remove the
         // file at once. Data that is freed immediately may never have to be written to disk.
-        if files.promises.log.lock().is_none() {
+        if files.promises.wal.lock().is_none() {
             let _ = files.vfs.remove(path);
             return;
         }
@@ -206,12 +206,12 @@ impl RetainedWals {
         // Keep the removed file open, so that `shrink` can free it in chunks. Closing the last
         // handle would block until the whole file is freed, which could stall a writer.
         if let Ok(Some(file)) = files.vfs.remove_open(path) {
-            let mut logs = self.removed.lock();
-            logs.push(RemovedWal { file, tries_left: TRIES_MAX });
-            if logs.len() > REMOVED_LOGS_MAX {
-                let oldest = logs.remove(0);
+            let mut wals = self.removed.lock();
+            wals.push(RemovedWal { file, tries_left: TRIES_MAX });
+            if wals.len() > REMOVED_WALS_MAX {
+                let oldest = wals.remove(0);
                 // Closing the file blocks, so release the lock first.
-                drop(logs);
+                drop(wals);
                 drop(oldest);
             }
         }
@@ -219,15 +219,15 @@ impl RetainedWals {
 
     /// Frees one chunk of a removed WAL.
     pub(crate) fn shrink(&self) -> Step {
-        let mut logs = self.removed.lock();
-        let Some(log) = logs.last_mut() else { return Step::Idle };
-        let left = log.file.shrink_removed(CHUNK_SIZE);
+        let mut wals = self.removed.lock();
+        let Some(wal) = wals.last_mut() else { return Step::Idle };
+        let left = wal.file.shrink_removed(CHUNK_SIZE);
         if left.is_err() {
-            log.tries_left -= 1;
+            wal.tries_left -= 1;
         }
-        if matches!(left, Ok(0)) || log.tries_left == 0 {
-            let done = logs.pop();
-            drop(logs);
+        if matches!(left, Ok(0)) || wal.tries_left == 0 {
+            let done = wals.pop();
+            drop(wals);
             drop(done);
         }
         Step::After(CHUNK_WAIT_US)
@@ -322,11 +322,11 @@ fn has_zeros(file: &dyn File, offset: u64, buffer: &mut [u8]) -> Result<bool> {
 }
 
 fn is_retained(name: &str) -> bool {
-    is_old_log(name) || filename::is_table_kept(name)
+    is_old_wal(name) || filename::is_table_kept(name)
 }
 
-fn is_old_log(name: &str) -> bool {
-    matches!(filename::parse(name), FileName::OldLog(_))
+fn is_old_wal(name: &str) -> bool {
+    matches!(filename::parse(name), FileName::OldWal(_))
 }
 
 fn number_of(path: &Path) -> FileNumber {

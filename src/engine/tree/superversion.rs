@@ -13,7 +13,7 @@ use crate::types::{FileNumber, SeqNo};
 pub(crate) struct Immutable {
     pub(crate) memtable: Arc<Memtable>,
     /// The WALs that contain its writes. They are kept until the memtable is flushed.
-    pub(crate) logs: Vec<FileNumber>,
+    pub(crate) wals: Vec<FileNumber>,
     /// The bytes that were written to the last of those WALs, without its end frame.
     pub(crate) log_size: u64,
     /// The last sequence number in the memtable.
@@ -42,7 +42,7 @@ impl SuperVersion {
     pub(crate) fn with_memtable(&self, newer: Arc<Memtable>, last_seqno: SeqNo) -> SuperVersion {
         let memtable = Arc::clone(&self.memtable);
         let own =
-            Immutable { memtable, logs: Vec::new(), log_size: 0, last_seqno, is_growing: true };
+            Immutable { memtable, wals: Vec::new(), log_size: 0, last_seqno, is_growing: true };
         let immutables = std::iter::once(Arc::new(own)).chain(self.immutables.iter().cloned());
         SuperVersion {
             memtable: newer,

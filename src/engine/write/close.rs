@@ -192,15 +192,15 @@ impl StoreWriter {
     /// Whether the next open would have so much to replay that closing should flush the memtable.
     fn has_much_to_replay(&self) -> bool {
         let write_state = self.write_state.lock();
-        let logs = write_state.memtable_logs.len();
+        let wals = write_state.memtable_wals.len();
         // A memtable has several WALs only if this handle has replayed them.
         let replayed = self.reader.recovery.replayed_bytes;
-        let live_bytes = write_state.wal.size_bytes() + if logs > 1 { replayed } else { 0 };
+        let live_bytes = write_state.wal.size_bytes() + if wals > 1 { replayed } else { 0 };
         let entries = write_state.memtable.memtable().entries();
 
         let has_many_small_writes =
             replayed.min(live_bytes) > REPLAYED_BYTES_MAX && entries > REPLAYED_ENTRIES_MAX;
-        live_bytes > LIVE_BYTES_MAX || has_many_small_writes || logs >= LIVE_LOGS_MAX
+        live_bytes > LIVE_BYTES_MAX || has_many_small_writes || wals >= LIVE_WALS_MAX
     }
 
     /// Whether the disk has room for the SSTables of all memtables. A flush that runs out of space
@@ -213,4 +213,4 @@ impl StoreWriter {
 
 /// A writable handle flushes once there are this many live WALs. This keeps the replay time from
 /// growing over a series of short-lived processes.
-pub(crate) const LIVE_LOGS_MAX: usize = 4;
+pub(crate) const LIVE_WALS_MAX: usize = 4;

@@ -322,7 +322,7 @@ impl StoreWriter {
         let offset = wal.size_bytes();
         let mut next = first;
         let mut uncopied = Vec::new();
-        for batch in batches_to_log(group) {
+        for batch in batches_to_wal(group) {
             let bytes = batch.as_bytes();
             wal.push_batch(next, bytes, ZERO_COPY_SIZE);
             if bytes.len() >= ZERO_COPY_SIZE {
@@ -406,7 +406,7 @@ impl StoreWriter {
     /// Emits an event for each WAL record of a group. The first record is at `offset`.
     fn report_logged(
         &self,
-        log: FileNumber,
+        wal: FileNumber,
         mut offset: u64,
         mut first: SeqNo,
         group: &[&mut Request],
@@ -415,7 +415,14 @@ impl StoreWriter {
             let size = Wal::record_size(request.batch.size_bytes() as u64);
             let operations = request.batch.len() as u64;
             let excerpt = request.batch.excerpt();
-            self.reader.report(&Event::Logged { log, offset, size, first, operations, excerpt });
+            self.reader.report(&Event::Logged {
+                log: wal,
+                offset,
+                size,
+                first,
+                operations,
+                excerpt,
+            });
             offset += size;
             first = first.plus(operations);
         }
@@ -437,14 +444,14 @@ impl StoreWriter {
         let old = std::mem::replace(&mut write_state.memtable, memtable_writer);
         let may_have_dead_runs = self.reader.superversion.load().may_have_dead_runs();
         write_state.memtable.allow_dead_runs(may_have_dead_runs);
-        let logs =
-            std::mem::replace(&mut write_state.memtable_logs, vec![write_state.wal.number()]);
+        let wals =
+            std::mem::replace(&mut write_state.memtable_wals, vec![write_state.wal.number()]);
 
         // Publish the new memtable and the immutable one in a single superversion.
         let memtable_bytes = old.memtable().size_bytes();
         let immutable = Arc::new(Immutable {
             memtable: Arc::clone(old.memtable()),
-            logs,
+            wals,
             log_size,
             last_seqno: write_state.last_seqno,
             is_growing: false,
@@ -464,13 +471,13 @@ impl StoreWriter {
 }
 
 /// Returns a group's batches without the empty ones, which come from transactions that wrote nothing.
-fn batches_to_log<'a>(group: &'a [&mut Request]) -> impl Iterator<Item = &'a WriteBatch> {
+fn batches_to_wal<'a>(group: &'a [&mut Request]) -> impl Iterator<Item = &'a WriteBatch> {
     group.iter().map(|request| &request.batch).filter(|batch| !batch.is_empty())
 }
 
 /// Returns the size of a group's records in the WAL, in bytes.
 fn wal_size(group: &[&mut Request]) -> u64 {
-    batches_to_log(group).map(|batch| Wal::record_size(batch.size_bytes() as u64)).sum()
+    batches_to_wal(group).map(|batch| Wal::record_size(batch.size_bytes() as u64)).sum()
 }
 
 /// Whether a group adds no value to the store.

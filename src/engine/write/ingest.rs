@@ -509,7 +509,7 @@ impl StoreWriter {
         self.wait_for_flushes()?;
         // Close the flushed WALs here. The flush worker cannot do that while this thread holds the
         // write lock.
-        if let Some(oldest) = write_state.memtable_logs.first() {
+        if let Some(oldest) = write_state.memtable_wals.first() {
             write_state.wal.forget_before(*oldest);
         }
         self.poison.check()

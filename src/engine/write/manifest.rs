@@ -239,9 +239,9 @@ impl Manifest {
     }
 
     fn publish_totals(&self) {
-        let wal_sizes = self.state.logs.values().map(|log| match log.end {
+        let wal_sizes = self.state.logs.values().map(|wal| match wal.end {
             Some(end) => end.max(FIRST_FRAME),
-            None => log.meta.size,
+            None => wal.meta.size,
         });
         *self.files.manifest_totals.lock() = ManifestTotals {
             wal_count: self.state.logs.len() as u64,
@@ -321,7 +321,7 @@ fn stamp_edit(files: &FileManager, edit: Edit) -> Edit {
         // Record how far the live WAL is synced. If the WAL has not been synced yet, keep the value
         // already in the edit. That value matters for the first edit of a new manifest, which
         // carries it over from the previous manifest.
-        log_synced: files.promises.log.lock().or(edit.log_synced),
+        wal_synced: files.promises.wal.lock().or(edit.wal_synced),
         ..edit
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct MemtableOutput<'a> {
     pub(crate) readers: &'a [SeqNo],
     pub(crate) job: u64,
     /// The WALs that hold the memtable's entries.
-    pub(crate) logs: &'a [FileNumber],
+    pub(crate) wals: &'a [FileNumber],
     pub(crate) compression: Compression,
     pub(crate) filter: Option<&'a FullDiskFilter>,
     /// A new SSTable starts at each of these keys. They are in ascending order.
@@ -198,7 +198,7 @@ impl OutputWriter<'_> {
             WriterOptions { compression: self.plan.compression, ..WriterOptions::default() };
         let origin = (Origin::Flush, self.plan.job);
         let (number, mut writer) =
-            self.files.create_table(origin, Level(0), self.plan.logs, options)?;
+            self.files.create_table(origin, Level(0), self.plan.wals, options)?;
         self.created.push(number);
 
         writer.timeline = Arc::new(self.plan.memtable.timeline(self.upto));

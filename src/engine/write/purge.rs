@@ -15,7 +15,7 @@ use super::manifest::manifests_before;
 use super::writer::StoreWriter;
 use crate::engine::read::get::get;
 use crate::engine::tree::files::FIRST_FRAME;
-use crate::engine::tree::log_history::LogHistory;
+use crate::engine::tree::wal_history::WalHistory;
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, PastTree};
 use crate::format::filename;
@@ -169,15 +169,15 @@ impl StoreWriter {
         // Collect the history that must outlive the old manifests.
         let mut manifest = self.manifest.lock();
         self.poison.check()?;
-        let mut logs = LogHistory::default();
+        let mut wals = WalHistory::default();
         let mut trees = TreeHistory::default();
         let (current, end) = manifest.position();
         self.for_each_edit(current, end, |edit, encoded| {
-            logs.apply(edit, encoded);
+            wals.apply(edit, encoded);
             trees.apply(edit, PastTree::decode_all(encoded));
         })?;
         let mut hints = Vec::new();
-        logs.encode_hints(flushed, &mut hints);
+        wals.encode_hints(flushed, &mut hints);
         let oldest_kept = trees.past.len().saturating_sub(TREES_MAX);
         PastTree::encode_all(&trees.past[oldest_kept..], &mut hints);
 
@@ -209,7 +209,7 @@ impl StoreWriter {
             let path = self.reader.files.path(filename::manifest(number));
             let Some(file) = open_if_exists(&*self.reader.files.vfs, &path)? else { continue };
             let header = record::read_header(&*file, FileKind::Manifest);
-            let Some(header) = record::none_if_damaged(header)? else { continue };
+            let Some(header) = record::none_if_corrupt(header)? else { continue };
 
             let end = (number == current).then_some(end);
             let mut frames = Scanner::new(&*file, header.id, FIRST_FRAME, end)?;

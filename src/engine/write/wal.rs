@@ -123,7 +123,7 @@ impl Wal {
         at: ResumeState,
     ) -> Wal {
         if at.synced_upto > 0 {
-            *files.promises.log.lock() = Some((meta.number, at.synced_upto));
+            *files.promises.wal.lock() = Some((meta.number, at.synced_upto));
         }
 
         Wal {
@@ -191,7 +191,7 @@ impl Wal {
         let usual_fill = self.fill();
         let step = match usual_fill {
             Fill::Zeros => self.files.within_free_space(self.meta.size.min(ZEROS_STEP_MAX)),
-            Fill::Reserve => self.files.log_growth(self.meta.size),
+            Fill::Reserve => self.files.wal_growth(self.meta.size),
         };
         // A write that takes all of the new space would overwrite the zeros at once.
         let fill = if needed >= self.meta.size + step { Fill::Reserve } else { usual_fill };
@@ -216,7 +216,7 @@ impl Wal {
 
         let edit = Edit {
             reason: Reason::Grow,
-            logs_grown: vec![(self.meta.number, grown)],
+            wals_grown: vec![(self.meta.number, grown)],
             ..Edit::default()
         };
         // Rule 3: the manifest records the new size before any acknowledged write is stored in the
@@ -376,7 +376,7 @@ impl Wal {
     pub(crate) fn record_synced(&mut self) {
         self.dirty = false;
         self.synced_upto = self.writer.end();
-        *self.files.promises.log.lock() = Some((self.meta.number, self.synced_upto));
+        *self.files.promises.wal.lock() = Some((self.meta.number, self.synced_upto));
     }
 
     /// Appends a sync mark, which records how far this WAL and the manifest are synced. If there is
@@ -436,7 +436,7 @@ impl Wal {
         self.last_time_mark_ms = None;
         self.checked_upto = FIRST_FRAME;
         self.checked_frame = None;
-        *self.files.promises.log.lock() = None;
+        *self.files.promises.wal.lock() = None;
 
         self.mark().map_err(WriteFailure::Poison)
     }
@@ -453,7 +453,7 @@ impl Wal {
         let expected =
             if fill == Fill::Reserve { self.files.within_free_space(expected) } else { 0 };
         let (meta, file) =
-            self.files.create_log(fill, 0, expected).map_err(WriteFailure::Refused)?;
+            self.files.create_wal(fill, 0, expected).map_err(WriteFailure::Refused)?;
 
         let edit = Edit { reason: Reason::Rotate, logs_added: vec![meta], ..Edit::default() };
         // If the append fails, keep the new file: the edit may be durable anyway.
@@ -462,7 +462,7 @@ impl Wal {
     }
 
     fn end(&mut self) -> Result<()> {
-        let end = EndPayload { log_end: self.writer.end() };
+        let end = EndPayload { wal_end: self.writer.end() };
         self.writer.push(FrameKind::End, self.synced_upto, &[&end.encode()]);
         // Nothing may follow the end frame, so a pending sync mark goes into the next WAL.
         self.write_pushed(&[])
@@ -471,7 +471,7 @@ impl Wal {
     /// Closes the files of the WALs before `number`. Their contents are in durable SSTables, so
     /// they need no sync.
     pub(super) fn forget_before(&mut self, number: FileNumber) {
-        self.unsynced.retain(|(log, _)| *log >= number);
+        self.unsynced.retain(|(wal, _)| *wal >= number);
     }
 
     /// Writes two copies of the close frame, which records the end of the WAL and the length of the
@@ -479,7 +479,7 @@ impl Wal {
     /// killed.
     pub(crate) fn close(&mut self) -> Result<()> {
         let (manifest, manifest_synced) = *self.files.promises.manifest.lock();
-        let close = ClosePayload { log_end: self.writer.end(), manifest, manifest_synced };
+        let close = ClosePayload { wal_end: self.writer.end(), manifest, manifest_synced };
         self.files.promises.mark_due.store(false, Ordering::Release);
         self.writer.push(FrameKind::Close, self.synced_upto, &[&close.encode()]);
         // Rule 2: each copy makes corruption of the other copy detectable.

@@ -83,7 +83,7 @@ pub(crate) struct WriteState {
     pub(crate) wal: Wal,
     pub(crate) memtable: MemtableWriter,
     /// The WALs that hold the memtable's writes, oldest first. The last is the live WAL.
-    pub(crate) memtable_logs: Vec<FileNumber>,
+    pub(crate) memtable_wals: Vec<FileNumber>,
     /// The last sequence number assigned.
     pub(crate) last_seqno: SeqNo,
     /// An empty batch for the next transaction, whose buffer is already allocated.

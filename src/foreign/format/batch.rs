@@ -41,7 +41,7 @@ pub struct ForeignOp<'a> {
 pub enum BatchItem<'a> {
     /// An operation.
     Op(ForeignOp<'a>),
-    /// Application data that is written only to the WAL (RocksDB's `PutLogData`).
+    /// Application data that is written only to the WAL (RocksDB's `PutWalData`).
     Note(&'a [u8]),
     /// The operations of a transaction follow.
     Begin {

@@ -44,11 +44,11 @@ pub struct ForeignEdit {
     /// The name of the column family's comparator; see [`ForeignFamily`].
     pub comparator: Option<String>,
     /// The number of the column family's first live WAL; see [`ForeignFamily`].
-    pub log: Option<u64>,
+    pub wal: Option<u64>,
     /// The number of an earlier WAL that is still live; see [`ForeignState`].
-    pub previous_log: Option<u64>,
+    pub previous_wal: Option<u64>,
     /// The number of the oldest WAL that RocksDB still needs; see [`ForeignState`].
-    pub log_to_keep: Option<u64>,
+    pub wal_to_keep: Option<u64>,
     /// The first unused file number; see [`ForeignState`].
     pub next_file: Option<u64>,
     /// The last sequence number when the edit was written; see [`ForeignState`].
@@ -62,9 +62,9 @@ pub struct ForeignEdit {
     /// The new garbage in blob files, by file number.
     pub garbage: Vec<(u64, BlobAmount)>,
     /// The number of each tracked WAL, and the offset up to which it is synced.
-    pub logs_tracked: Vec<(u64, Option<u64>)>,
+    pub wals_tracked: Vec<(u64, Option<u64>)>,
     /// WALs below this number are no longer tracked.
-    pub logs_tracked_from: Option<u64>,
+    pub wals_tracked_from: Option<u64>,
     /// The tags in the edit that have no field of their own here.
     pub other_tags: Vec<u64>,
 }
@@ -101,7 +101,7 @@ impl ForeignEdit {
     ) -> Result<(), ForeignDecodeError> {
         match (dialect, tag) {
             (_, COMPARATOR) => self.comparator = Some(name(reader)?),
-            (_, LOG_NUMBER) => self.log = Some(number(reader)?),
+            (_, LOG_NUMBER) => self.wal = Some(number(reader)?),
             (_, NEXT_FILE_NUMBER) => self.next_file = Some(number(reader)?),
             (_, LAST_SEQUENCE) => self.last_seqno = Some(number(reader)?),
             (_, COMPACT_POINTER) => {
@@ -118,7 +118,7 @@ impl ForeignEdit {
             | (Pebble, NEW_FILE_WITH_RANGE_KEYS) => {
                 self.table(dialect, tag, reader, catalog)?;
             }
-            (_, PREVIOUS_LOG_NUMBER) => self.previous_log = Some(number(reader)?),
+            (_, PREVIOUS_LOG_NUMBER) => self.previous_wal = Some(number(reader)?),
             (LevelDb, _) => {
                 return Err(Unknown(format!("a RocksDB or Pebble version edit (tag {tag})")));
             }
@@ -147,7 +147,7 @@ impl ForeignEdit {
                 number(reader)?;
                 self.other_tags.push(tag);
             }
-            (RocksDb, MIN_LOG_TO_KEEP) => self.log_to_keep = Some(number(reader)?),
+            (RocksDb, MIN_LOG_TO_KEEP) => self.wal_to_keep = Some(number(reader)?),
             (RocksDb, COLUMN_FAMILY) => self.family = family(reader)?,
             (RocksDb, COLUMN_FAMILY_ADDED) => self.family_added = Some(name(reader)?),
             (RocksDb, COLUMN_FAMILY_DROPPED) => self.is_family_dropped = true,
@@ -161,13 +161,13 @@ impl ForeignEdit {
             }
             (RocksDb, BLOB_GARBAGE | OLD_BLOB_GARBAGE) => self.garbage.push(blobs(reader, 0)?),
             (RocksDb, DB_ID) => self.id = Some(name(reader)?),
-            (RocksDb, WAL_ADDED) => self.logs_tracked.push(tracked_log(reader)?),
-            (RocksDb, WALS_DELETED) => self.logs_tracked_from = Some(number(reader)?),
+            (RocksDb, WAL_ADDED) => self.wals_tracked.push(tracked_wal(reader)?),
+            (RocksDb, WALS_DELETED) => self.wals_tracked_from = Some(number(reader)?),
             (RocksDb, SIZED_WAL_ADDED) => {
-                self.logs_tracked.push(tracked_log(&mut ByteReader::new(sized(reader)?))?);
+                self.wals_tracked.push(tracked_wal(&mut ByteReader::new(sized(reader)?))?);
             }
             (RocksDb, SIZED_WALS_DELETED) => {
-                self.logs_tracked_from = Some(number(&mut ByteReader::new(sized(reader)?))?);
+                self.wals_tracked_from = Some(number(&mut ByteReader::new(sized(reader)?))?);
             }
             (RocksDb, _) if tag & SKIPPABLE_TAG != 0 => {
                 sized(reader)?;
@@ -218,7 +218,7 @@ impl ForeignEdit {
             let mut content = || sized(reader).map(ByteReader::new);
             match (dialect, field) {
                 (RocksDb, FIELD_MIN_LOG_TO_KEEP) => {
-                    self.log_to_keep = Some(content()?.u64().ok_or(Malformed)?)
+                    self.wal_to_keep = Some(content()?.u64().ok_or(Malformed)?)
                 }
                 (RocksDb, FIELD_OLDEST_BLOB_FILE) => {
                     table.oldest_blob = Some(number(&mut content()?)?).filter(|it| *it > 0)
@@ -281,12 +281,12 @@ fn blobs(
     Ok((file_number, amount))
 }
 
-fn tracked_log(reader: &mut ByteReader<'_>) -> Result<(u64, Option<u64>), ForeignDecodeError> {
-    let log = number(reader)?;
+fn tracked_wal(reader: &mut ByteReader<'_>) -> Result<(u64, Option<u64>), ForeignDecodeError> {
+    let wal = number(reader)?;
     let mut synced = None;
     loop {
         match number(reader)? {
-            1 => return Ok((log, synced)),
+            1 => return Ok((wal, synced)),
             2 => synced = Some(number(reader)?),
             field => return Err(Unknown(format!("a tracked WAL with field {field}"))),
         }
@@ -301,7 +301,7 @@ pub struct ForeignFamily {
     /// The name of the comparator.
     pub comparator: Option<String>,
     /// The number of the first WAL whose operations on this column family are live.
-    pub log: Option<u64>,
+    pub wal: Option<u64>,
     /// The SSTables by level and file number.
     pub tables: BTreeMap<(u8, u64), NamedTable>,
     /// For each blob file, by number: the amount of all its values, and the amount that is garbage.
@@ -319,7 +319,7 @@ impl ForeignFamily {
 
     fn add(&mut self, edit: ForeignEdit) {
         self.comparator = edit.comparator.or(self.comparator.take());
-        self.log = self.log.max(edit.log);
+        self.wal = self.wal.max(edit.wal);
         // An edit may add and remove the same table: removals come first.
         for place in &edit.tables_removed {
             self.tables.remove(place);
@@ -346,15 +346,15 @@ pub struct ForeignState {
     /// The column families by number, excluding dropped ones. Column family 0 always exists.
     pub families: BTreeMap<u32, ForeignFamily>,
     /// The number of one earlier WAL that is still live, or 0 for none.
-    pub previous_log: u64,
+    pub previous_wal: u64,
     /// RocksDB needs no WAL below this number, not even for a prepared transaction.
-    pub log_to_keep: Option<u64>,
+    pub wal_to_keep: Option<u64>,
     /// The first file number that was not used.
     pub next_file: Option<u64>,
     /// The last sequence number when the last edit was written.
     pub last_seqno: Option<u64>,
     /// The WALs that RocksDB tracks, and the offset up to which each is synced.
-    pub tracked_logs: BTreeMap<u64, Option<u64>>,
+    pub tracked_wals: BTreeMap<u64, Option<u64>>,
     tracked_from: u64,
     pub(crate) pebble_blobs: BlobCatalog,
     /// The edits of an atomic group that is not yet complete.
@@ -366,11 +366,11 @@ impl Default for ForeignState {
         let family = ForeignFamily { name: "default".into(), ..ForeignFamily::default() };
         ForeignState {
             families: [(0, family)].into(),
-            previous_log: 0,
-            log_to_keep: None,
+            previous_wal: 0,
+            wal_to_keep: None,
             next_file: None,
             last_seqno: None,
-            tracked_logs: BTreeMap::new(),
+            tracked_wals: BTreeMap::new(),
             tracked_from: 0,
             pebble_blobs: BlobCatalog::default(),
             group: Vec::new(),
@@ -428,22 +428,22 @@ impl ForeignState {
     #[must_use]
     pub fn is_complete(&self, dialect: Dialect) -> bool {
         // Pebble omits a WAL number of 0.
-        let has_log = dialect == Pebble || self.families.values().any(|it| it.log.is_some());
-        has_log && self.next_file.is_some() && self.last_seqno.is_some()
+        let has_wal = dialect == Pebble || self.families.values().any(|it| it.wal.is_some());
+        has_wal && self.next_file.is_some() && self.last_seqno.is_some()
     }
 
     fn add(&mut self, mut edit: ForeignEdit) -> Result<(), ForeignDecodeError> {
-        self.previous_log = edit.previous_log.unwrap_or(self.previous_log);
-        self.log_to_keep = self.log_to_keep.max(edit.log_to_keep);
+        self.previous_wal = edit.previous_wal.unwrap_or(self.previous_wal);
+        self.wal_to_keep = self.wal_to_keep.max(edit.wal_to_keep);
         self.next_file = edit.next_file.or(self.next_file);
         self.last_seqno = self.last_seqno.max(edit.last_seqno);
 
-        for (log, synced) in edit.logs_tracked.iter().filter(|(log, _)| *log >= self.tracked_from) {
-            let known = self.tracked_logs.entry(*log).or_default();
+        for (wal, synced) in edit.wals_tracked.iter().filter(|(wal, _)| *wal >= self.tracked_from) {
+            let known = self.tracked_wals.entry(*wal).or_default();
             *known = (*known).max(*synced);
         }
-        if let Some(from) = edit.logs_tracked_from.filter(|from| *from > self.tracked_from) {
-            self.tracked_logs = self.tracked_logs.split_off(&from);
+        if let Some(from) = edit.wals_tracked_from.filter(|from| *from > self.tracked_from) {
+            self.tracked_wals = self.tracked_wals.split_off(&from);
             self.tracked_from = from;
         }
 

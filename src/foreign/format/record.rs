@@ -34,7 +34,7 @@ pub enum RecordPiece<'a> {
         /// Size of the fragment's header.
         header: usize,
         /// The low 32 bits of the WAL's number, if the header includes it.
-        log: Option<u32>,
+        wal: Option<u32>,
         /// The payload after the header.
         data: &'a [u8],
     },
@@ -111,12 +111,12 @@ fn piece_with(bytes: &[u8], headers: fn(u8) -> &'static [usize]) -> RecordPiece<
     let (Some(stored), Some(size), Some(kind)) = (reader.u32(), reader.u16(), reader.u8()) else {
         return RecordPiece::Cut(HEADER_SIZE);
     };
-    let log = reader.u32();
+    let wal = reader.u32();
 
     // Pebble's end marker has no checksum, and stores the WAL's number plus one.
-    if let (0, 0, 5, Some(next)) = (stored, size, kind, log) {
-        let log = Some(next.wrapping_sub(1));
-        return RecordPiece::Intact { role: PieceRole::End, header: NUMBERED_SIZE, log, data: &[] };
+    if let (0, 0, 5, Some(next)) = (stored, size, kind, wal) {
+        let wal = Some(next.wrapping_sub(1));
+        return RecordPiece::Intact { role: PieceRole::End, header: NUMBERED_SIZE, wal, data: &[] };
     }
 
     for &header in headers(kind) {
@@ -136,8 +136,8 @@ fn piece_with(bytes: &[u8], headers: fn(u8) -> &'static [usize]) -> RecordPiece<
             (130 | 131, _) => PieceRole::Previous,
             _ => PieceRole::Unknown(kind),
         };
-        let log = if header > HEADER_SIZE { log } else { None };
-        return RecordPiece::Intact { role, header, log, data: &bytes[header..end] };
+        let wal = if header > HEADER_SIZE { wal } else { None };
+        return RecordPiece::Intact { role, header, wal, data: &bytes[header..end] };
     }
     RecordPiece::Invalid
 }
@@ -145,12 +145,12 @@ fn piece_with(bytes: &[u8], headers: fn(u8) -> &'static [usize]) -> RecordPiece<
 /// Returns the payload size stated by the fragment at the start of `bytes`, if its header has the
 /// WAL number `log`. The checksum is not verified.
 #[must_use]
-pub fn claimed_size(bytes: &[u8], log: u32) -> Option<usize> {
+pub fn claimed_size(bytes: &[u8], wal: u32) -> Option<usize> {
     let mut reader = ByteReader::new(bytes);
     let _checksum = reader.u32()?;
     let size = reader.u16()?;
     let _kind = reader.u8()?;
-    (reader.u32()? == log).then_some(size.into())
+    (reader.u32()? == wal).then_some(size.into())
 }
 
 /// The header of a record's fragment, whose checksum was not verified.
@@ -233,7 +233,7 @@ pub fn time_sizes(data: &[u8]) -> Vec<(u32, usize)> {
 /// Decodes a [`PieceRole::Previous`] fragment into the previous WAL's number, size and last
 /// sequence number.
 #[must_use]
-pub fn previous_log(data: &[u8]) -> Option<[u64; 3]> {
+pub fn previous_wal(data: &[u8]) -> Option<[u64; 3]> {
     let mut reader = ByteReader::new(data);
     Some([reader.u64()?, reader.u64()?, reader.u64()?])
 }

@@ -65,7 +65,7 @@ impl Backup {
             let role = match (dir, name.rsplit_once('.')?.1) {
                 ("shared" | "shared_checksum", "sst") => ForeignName::Table(number),
                 ("shared" | "shared_checksum", "blob") => ForeignName::Blobs(number),
-                (_, "log") if dir == private => ForeignName::Log(number),
+                (_, "log") if dir == private => ForeignName::Wal(number),
                 _ => return None,
             };
             Some((role, self.root.join(path)))

@@ -21,11 +21,11 @@ pub struct ForeignSurvey {
     /// records them.
     pub tables: Vec<(Option<Level>, TableMeta)>,
     /// The number of live WALs.
-    pub logs: u64,
+    pub wals: u64,
     /// The size in bytes of the intact records in the live WALs.
-    pub log_bytes: u64,
+    pub wal_bytes: u64,
     /// The number of operations in the live WALs.
-    pub log_ops: u64,
+    pub wal_ops: u64,
     /// The highest sequence number.
     pub last_seqno: SeqNo,
     /// All problems.
@@ -75,13 +75,13 @@ impl ForeignStore {
             progress(notes.read, total);
         }
 
-        survey.log_bytes = self.replay(/* all */ false, &mut notes, &mut |op, _, dead| {
+        survey.wal_bytes = self.replay(/* all */ false, &mut notes, &mut |op, _, dead| {
             if dead.is_none_or(DeadReason::is_read_if_foreign) {
-                survey.log_ops += 1;
+                survey.wal_ops += 1;
                 last = last.max(op.trailer.seqno());
             }
         })?;
-        survey.logs = self.logs.iter().filter(|log| log.is_live).count() as u64;
+        survey.wals = self.wals.iter().filter(|wal| wal.is_live).count() as u64;
 
         // Blob files are verified by reading every value that refers to them.
         if !self.blobs.is_empty() {
@@ -111,9 +111,9 @@ impl ForeignStore {
         let report = &mut survey.report;
         report.files = sizes.len() as u64;
         report.bytes = sizes.iter().sum();
-        report.entries += survey.log_ops;
-        report.damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
-        report.notices = notes.findings.len() as u64 - report.damaged;
+        report.entries += survey.wal_ops;
+        report.corrupt = notes.findings.iter().filter(|it| it.is_corruption()).count() as u64;
+        report.notices = notes.findings.len() as u64 - report.corrupt;
         Ok(ForeignSurvey { findings: notes.findings, last_seqno: last, ..survey })
     }
 

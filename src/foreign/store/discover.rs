@@ -22,7 +22,7 @@ use crate::format::{filename, signatures};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
-use crate::inspect::inventory::{StoreLog, StoreTable};
+use crate::inspect::inventory::{StoreTable, StoreWal};
 use crate::inspect::live_files;
 use crate::inspect::open_files::FileOpener;
 use crate::types::{FileNumber, Level};
@@ -37,13 +37,13 @@ const PEBBLE_VERSION_MAX: u64 = 26;
 type NumberedFiles = BTreeMap<u64, Arc<dyn File>>;
 
 /// WAL files by WAL number and segment index.
-type LogFiles = BTreeMap<(u64, u64), Arc<dyn File>>;
+type WalFiles = BTreeMap<(u64, u64), Arc<dyn File>>;
 
 /// The SSTables, WALs and blob files of a store, by file number.
 #[derive(Default)]
 struct DataFiles {
     tables: NumberedFiles,
-    logs: LogFiles,
+    wals: WalFiles,
     blobs: NumberedFiles,
     /// SSTables whose names contain no file number.
     nameless: Vec<Arc<dyn File>>,
@@ -58,7 +58,7 @@ fn is_without_data(name: &str) -> bool {
 }
 
 pub(super) fn is_unrecoverable(found: &Finding) -> bool {
-    found.is_damage() && !found.is_bit_corrected()
+    found.is_corruption() && !found.is_bit_corrected()
 }
 
 /// Returns the state and the path of the current manifest. If no current manifest is found, the
@@ -129,7 +129,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
         let current = vfs::read_all(&*current, signatures::HEAD_SIZE)?;
         if !signatures::is_plain_current(&current) {
             return Ok(Err(finding(
-                Code::CurrentDamaged,
+                Code::CurrentCorrupt,
                 &path,
                 "it does not contain a manifest name",
             )));
@@ -154,7 +154,7 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
         let family = ColumnFamily {
             name: Some(recorded.name.clone()),
             comparator: recorded.comparator.clone(),
-            log: recorded.log.unwrap_or(0),
+            wal: recorded.wal.unwrap_or(0),
             ..Default::default()
         };
         (*number, family)
@@ -167,8 +167,8 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
         last_seqno: if is_unreliable { None } else { state.last_seqno },
         families: families.collect(),
         tables: Arc::default(),
-        logs: Vec::new(),
-        sorted_logs: None,
+        wals: Vec::new(),
+        sorted_wals: None,
         blobs: Arc::default(),
         pebble_blobs: Arc::new(state.pebble_blobs.clone()),
         others: Vec::new(),
@@ -197,16 +197,16 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
         && store.has_manifest()
     {
         let mut missing = store.missing_tables(&state, &files);
-        let logs = store.missing_logs(&state, &manifest, &files.logs, was_opened)?;
+        let wals = store.missing_wals(&state, &manifest, &files.wals, was_opened)?;
 
         // Newer SSTables alone do not prove that the manifest is out of date, since a running store
         // has them too. A referenced file must also be missing. RocksDB and Pebble can keep their
         // WALs in another directory, so for them a missing WAL is evidence only if this directory
         // holds another WAL.
         let is_gone = !missing.is_empty()
-            || logs.iter().any(Finding::is_damage)
-                && (dialect == Dialect::LevelDb || !files.logs.is_empty());
-        missing.extend(logs);
+            || wals.iter().any(Finding::is_corruption)
+                && (dialect == Dialect::LevelDb || !files.wals.is_empty());
+        missing.extend(wals);
         if is_gone && files.tables.keys().next_back().copied() >= state.next_file {
             let what = "the manifest references missing files, and newer SSTables exist that it does not reference";
             missing.push(finding(Code::ManifestOlder, &manifest, what));
@@ -254,11 +254,11 @@ impl ForeignStore {
             // it replaces the other.
             let (what, unread) = match ForeignName::of(name) {
                 ForeignName::Table(number) => (ByteUse::Orphans, files.tables.insert(number, file)),
-                ForeignName::Log(number) => {
-                    (ByteUse::Orphans, files.logs.insert((number, 0), file))
+                ForeignName::Wal(number) => {
+                    (ByteUse::Orphans, files.wals.insert((number, 0), file))
                 }
                 ForeignName::Segment(number, index) if self.dialect == Dialect::Pebble => {
-                    (ByteUse::Orphans, files.logs.insert((number, index), file))
+                    (ByteUse::Orphans, files.wals.insert((number, index), file))
                 }
                 ForeignName::Blobs(number) => (ByteUse::Orphans, files.blobs.insert(number, file)),
                 ForeignName::Random if is_table(&*file) => {
@@ -293,9 +293,9 @@ impl ForeignStore {
             match (role, opener.open(&path)?) {
                 (ForeignName::Table(number), Some(file)) => _ = files.tables.insert(number, file),
                 (ForeignName::Blobs(number), Some(file)) => _ = files.blobs.insert(number, file),
-                (ForeignName::Log(_), None) => {
+                (ForeignName::Wal(_), None) => {
                     let what = "it is missing, but the backup lists it";
-                    self.findings.push(finding(Code::LogMissing, &path, what));
+                    self.findings.push(finding(Code::WalMissing, &path, what));
                 }
                 _ => {}
             }
@@ -311,10 +311,10 @@ impl ForeignStore {
         was_opened: bool,
         files: &mut DataFiles,
     ) -> Result<()> {
-        let newest = self.newest_recorded_log();
-        let needs_logs = was_opened && files.logs.range((newest, 0)..).next().is_none();
+        let newest = self.newest_recorded_wal();
+        let needs_wals = was_opened && files.wals.range((newest, 0)..).next().is_none();
         let primary =
-            if needs_logs { self.find_wal_dir(vfs, "wal_dir", Some(newest)) } else { None };
+            if needs_wals { self.find_wal_dir(vfs, "wal_dir", Some(newest)) } else { None };
 
         let secondary = self.find_wal_dir(vfs, "secondary_dir", None);
         if secondary.is_none()
@@ -325,7 +325,7 @@ impl ForeignStore {
                 recorded.escape_debug(),
                 self.wal_dir_advice("secondary_dir").unwrap_or_default()
             );
-            self.findings.push(finding(Code::LogUnread, &self.dir, what));
+            self.findings.push(finding(Code::WalUnread, &self.dir, what));
         }
 
         for dir in primary.into_iter().chain(secondary) {
@@ -337,8 +337,8 @@ impl ForeignStore {
     }
 
     /// Returns the highest WAL number that the manifest records for a column family.
-    pub(super) fn newest_recorded_log(&self) -> u64 {
-        self.families.values().map(|it| it.log).max().unwrap_or(0)
+    pub(super) fn newest_recorded_wal(&self) -> u64 {
+        self.families.values().map(|it| it.wal).max().unwrap_or(0)
     }
 
     fn missing_tables(&self, state: &ForeignState, files: &DataFiles) -> Vec<Finding> {
@@ -368,16 +368,16 @@ impl ForeignStore {
 
     /// Returns findings for missing and truncated WALs. A checkpoint may have no WAL at all, but a
     /// store that `was_opened` must have one.
-    fn missing_logs(
+    fn missing_wals(
         &self,
         state: &ForeignState,
         manifest: &Path,
-        logs: &LogFiles,
+        wals: &WalFiles,
         was_opened: bool,
     ) -> Result<Vec<Finding>> {
         let mut found = Vec::new();
         let mut missing = Vec::new();
-        let newest = self.newest_recorded_log();
+        let newest = self.newest_recorded_wal();
 
         // While RocksDB opens a store, it records a WAL number that may be below that of the actual
         // WAL. It creates that WAL next to the manifest, and before the OPTIONS file.
@@ -386,12 +386,12 @@ impl ForeignStore {
             self.dialect == Dialect::RocksDb && number <= after_manifest.max(self.options.number)
         };
 
-        let is_missing = match logs.range((newest, 0)..).next() {
+        let is_missing = match wals.range((newest, 0)..).next() {
             Some(((number, _), _)) if *number == newest => false,
             None if self.dialect == Dialect::LevelDb => newest > 0,
             // An engine may replace an empty WAL without an edit, so the sequence numbers decide.
             Some(((number, _), file)) => {
-                let first = first_seqno(RecordFile::log(self.dialect, *number), &**file)?;
+                let first = first_seqno(RecordFile::wal(self.dialect, *number), &**file)?;
                 // A RocksDB manifest that was cut before its first flush records no WAL at all.
                 let has_rotated =
                     self.dialect == Dialect::RocksDb && was_opened && !may_date_from_open(*number);
@@ -404,7 +404,7 @@ impl ForeignStore {
                 has_gap && !may_date_from_open(*number)
             }
             None if self.options.marks_clean_close
-                && logs.contains_key(&(newest.saturating_sub(1), 0)) =>
+                && wals.contains_key(&(newest.saturating_sub(1), 0)) =>
             {
                 false
             }
@@ -414,31 +414,31 @@ impl ForeignStore {
             missing.push(newest);
         }
 
-        for (number, synced) in state.tracked_logs.range(state.log_to_keep.unwrap_or(0)..) {
-            match (logs.get(&(*number, 0)), *synced) {
+        for (number, synced) in state.tracked_wals.range(state.wal_to_keep.unwrap_or(0)..) {
+            match (wals.get(&(*number, 0)), *synced) {
                 (None, Some(_)) if !missing.contains(number) => missing.push(*number),
                 (Some(file), Some(synced)) if file.size()? < synced => {
                     let size = file.size()?;
                     let what = format!("the manifest records that {synced} bytes were fsynced");
-                    found.push(finding(Code::LogCut, file.path(), what).at(size, synced - size));
+                    found.push(finding(Code::WalCut, file.path(), what).at(size, synced - size));
                 }
                 _ => {}
             }
         }
 
         for number in missing {
-            let mut log = self.missing(Code::LogMissing, &format!("{number:06}.log"), "wal_dir=");
+            let mut wal = self.missing(Code::WalMissing, &format!("{number:06}.log"), "wal_dir=");
             if number == 0
-                || (may_date_from_open(number) && !state.tracked_logs.contains_key(&number))
+                || (may_date_from_open(number) && !state.tracked_wals.contains_key(&number))
             {
-                log.what += "; the WAL's actual number may be higher";
+                wal.what += "; the WAL's actual number may be higher";
             }
-            if logs.is_empty()
+            if wals.is_empty()
                 && let Some(advice) = self.wal_dir_advice("wal_dir")
             {
-                log.what += &advice;
+                wal.what += &advice;
             }
-            found.push(log);
+            found.push(wal);
         }
         Ok(found)
     }
@@ -508,10 +508,10 @@ impl ForeignStore {
         // RocksDB may still need a WAL that all column families have flushed, for a prepared
         // transaction.
         let first =
-            if dialect == Dialect::RocksDb { state.log_to_keep } else { state.families[&0].log };
-        for ((number, _), file) in files.logs {
-            let is_live = !has_manifest || Some(number) >= first || number == state.previous_log;
-            self.logs.push(StoreLog {
+            if dialect == Dialect::RocksDb { state.wal_to_keep } else { state.families[&0].wal };
+        for ((number, _), file) in files.wals {
+            let is_live = !has_manifest || Some(number) >= first || number == state.previous_wal;
+            self.wals.push(StoreWal {
                 number: FileNumber(number),
                 file,
                 expect: FileExpectation::default(),

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::inspect::corrected_byte;
 use crate::inspect::finding::Finding;
 use crate::inspect::salvage::write_new;
-use crate::inspect::table::doctor::{BytePatch, DamageCause, Diagnosis, copy_changed};
+use crate::inspect::table::doctor::{BytePatch, CorruptionCause, Diagnosis, copy_changed};
 use crate::vfs::{File, Vfs};
 
 /// Diagnoses an SSTable of another engine. Only a single flipped bit in checksummed data can be
@@ -30,7 +30,7 @@ pub fn doctor(file: Arc<dyn File>) -> Result<Vec<Diagnosis>> {
         };
         let bytes = corrected_byte(&*file, (offset, bit))?;
         let cure = Some(BytePatch { offset, bytes, from: "the checksum" });
-        let causes = vec![DamageCause::FlippedBit { offset, bit }];
+        let causes = vec![CorruptionCause::FlippedBit { offset, bit }];
         Ok(Diagnosis { finding: finding.because(""), causes, cure })
     };
     notes.findings.into_iter().map(diagnosis).collect()
@@ -48,6 +48,6 @@ pub fn write_fixed(
 ) -> Result<u64> {
     write_new(vfs, copy, file.path(), |copy| {
         copy_changed(file, changes, &**copy)?;
-        Ok(doctor(Arc::clone(copy))?.iter().filter(|it| it.finding.is_damage()).count() as u64)
+        Ok(doctor(Arc::clone(copy))?.iter().filter(|it| it.finding.is_corruption()).count() as u64)
     })
 }

@@ -59,9 +59,9 @@ pub(super) struct ColumnFamily {
     pub(super) name: Option<String>,
     pub(super) comparator: Option<String>,
     /// The number of the first WAL whose operations are still live for this family.
-    pub(super) log: u64,
+    pub(super) wal: u64,
     /// The indexes of the WALs that were written before timestamps were switched on or off.
-    pub(super) switched_logs: BTreeSet<usize>,
+    pub(super) switched_wals: BTreeSet<usize>,
 }
 
 impl ColumnFamily {

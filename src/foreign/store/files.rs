@@ -18,7 +18,7 @@ use crate::vfs::{self, Access, File, Vfs};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ForeignName<'a> {
     Table(u64),
-    Log(u64),
+    Wal(u64),
     /// The continuation of a Pebble WAL after a failover: the WAL's number and the segment's index.
     Segment(u64, u64),
     Blobs(u64),
@@ -44,7 +44,7 @@ impl ForeignName<'_> {
                     (Some(number), Ok(index)) => Some(ForeignName::Segment(number, index)),
                     _ => None,
                 },
-                None => number(stem).map(ForeignName::Log),
+                None => number(stem).map(ForeignName::Wal),
             },
             (Some((digits, "blob")), _) => number(digits).map(ForeignName::Blobs),
             (Some(("marker", rest)), _) => (rest.strip_prefix("manifest."))
@@ -80,7 +80,7 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
 
     let is_foreign = |name: &String| match ForeignName::of(name) {
         ForeignName::Table(_) | ForeignName::Random => open(name).is_some_and(|it| is_table(&*it)),
-        ForeignName::Log(_) | ForeignName::Segment(..) | ForeignName::Manifest => {
+        ForeignName::Wal(_) | ForeignName::Segment(..) | ForeignName::Manifest => {
             head(name, record::BLOCK_SIZE as u64)
                 .is_some_and(|head| matches!(record::piece(&head), RecordPiece::Intact { .. }))
         }

@@ -20,7 +20,7 @@ pub use crate::foreign::format::batch::{BatchItem, ForeignBatch, ForeignOp};
 pub use crate::foreign::format::content::NamedTable;
 pub use crate::foreign::format::dialect::{Dialect, ForeignKind};
 pub use crate::foreign::format::edit::{BlobAmount, ForeignEdit, ForeignFamily, ForeignState};
-pub use crate::foreign::format::record::{PieceRole, is_packed, previous_log, time_sizes};
+pub use crate::foreign::format::record::{PieceRole, is_packed, previous_wal, time_sizes};
 
 /// The number of bytes at the start of a file that are read to identify it.
 const PROBE_SIZE: u64 = 1 << 20;
@@ -50,7 +50,7 @@ pub struct ForeignJournals {
     /// The problems found in CURRENT and the manifest.
     pub findings: Vec<Finding>,
     /// Findings for the WALs that are missing, not read, or shorter than the manifest records.
-    pub lost_logs: Vec<Finding>,
+    pub lost_wals: Vec<Finding>,
 }
 
 impl ForeignJournals {
@@ -71,16 +71,16 @@ impl ForeignJournals {
 
     /// Like [`ForeignJournals::of`], but a directory that holds only WALs counts as its files. Such a
     /// directory is no store, so it lacks nothing, and each file shows which engine wrote it.
-    pub(crate) fn with_loose_logs(vfs: &dyn Vfs, path: &Path) -> Result<Option<ForeignJournals>> {
-        let Some(logs) = super::wal_dirs::loose_logs(vfs, path) else { return Self::of(vfs, path) };
+    pub(crate) fn with_loose_wals(vfs: &dyn Vfs, path: &Path) -> Result<Option<ForeignJournals>> {
+        let Some(wals) = super::wal_dirs::loose_wals(vfs, path) else { return Self::of(vfs, path) };
         let mut opener = crate::inspect::open_files::FileOpener::new(vfs, path);
         let mut files = Vec::new();
-        for log in logs {
-            let Some(file) = opener.open(&log)? else { continue };
+        for wal in wals {
+            let Some(file) = opener.open(&wal)? else { continue };
             // The name is enough for a WAL whose start is corrupt.
             let unrecognised = ForeignJournal {
                 file: Arc::clone(&file),
-                source: RecordFile { dialect: RocksDb, is_log: true, number: None },
+                source: RecordFile { dialect: RocksDb, is_wal: true, number: None },
                 engines: vec![LevelDb, RocksDb, Pebble],
                 is_live: true,
             };
@@ -113,26 +113,26 @@ impl ForeignJournals {
                 Err(error) => return Err(error),
             }
         }
-        let logs = store.iter().flat_map(|it| &it.logs);
-        let old: HashSet<_> = logs.clone().filter(|it| !it.is_live).map(|it| it.number.0).collect();
-        let elsewhere = logs.filter(|it| it.file.path().parent() != Some(dir));
+        let wals = store.iter().flat_map(|it| &it.wals);
+        let old: HashSet<_> = wals.clone().filter(|it| !it.is_live).map(|it| it.number.0).collect();
+        let elsewhere = wals.filter(|it| it.file.path().parent() != Some(dir));
         let mut files: Vec<_> = elsewhere
-            .map(|log| ForeignJournal {
-                file: Arc::clone(&log.file),
-                source: RecordFile::log(dialect, log.number.0),
+            .map(|wal| ForeignJournal {
+                file: Arc::clone(&wal.file),
+                source: RecordFile::wal(dialect, wal.number.0),
                 engines: vec![dialect],
-                is_live: log.is_live,
+                is_live: wal.is_live,
             })
             .collect();
-        let mut lost_logs = store.map(|it| it.findings).unwrap_or_default();
-        lost_logs.retain(|it| matches!(it.code, Code::LogMissing | Code::LogCut | Code::LogUnread));
+        let mut lost_wals = store.map(|it| it.findings).unwrap_or_default();
+        lost_wals.retain(|it| matches!(it.code, Code::WalMissing | Code::WalCut | Code::WalUnread));
 
         for name in &names {
             let path = dir.join(name);
             let known = match ForeignName::of(name) {
                 _ if live_files::is_dir(vfs, &path) => continue,
-                ForeignName::Log(number) | ForeignName::Segment(number, _) => {
-                    Some((RecordFile::log(dialect, number), !old.contains(&number)))
+                ForeignName::Wal(number) | ForeignName::Segment(number, _) => {
+                    Some((RecordFile::wal(dialect, number), !old.contains(&number)))
                 }
                 ForeignName::Manifest => Some((
                     RecordFile::manifest(dialect),
@@ -150,9 +150,9 @@ impl ForeignJournals {
         }
 
         let listed: HashSet<_> = files.iter().map(|it| it.file.path()).collect();
-        lost_logs.retain(|it| it.code != Code::LogUnread || !listed.contains(&*it.path));
+        lost_wals.retain(|it| it.code != Code::WalUnread || !listed.contains(&*it.path));
         files.sort_by_key(|it| (it.source.number, segment_index(it.file.path())));
-        Ok(ForeignJournals { files, state, findings, lost_logs })
+        Ok(ForeignJournals { files, state, findings, lost_wals })
     }
 }
 
@@ -165,38 +165,38 @@ impl ForeignJournal {
 
         // Each record narrows the candidate engines, unless none of them accepts it.
         let mut engines = vec![LevelDb, RocksDb, Pebble];
-        let mut is_log = None;
+        let mut is_wal = None;
         let mut number = None;
         let mut narrow = |fits: &dyn Fn(Dialect) -> bool| {
             if engines.iter().any(|it| fits(*it)) {
                 engines.retain(|it| fits(*it));
             }
         };
-        let mut is_damaged = false;
+        let mut is_corrupt = false;
         let mut has_end_marker = false;
-        let unknown = RecordFile { dialect: RocksDb, is_log: true, number: None };
+        let unknown = RecordFile { dialect: RocksDb, is_wal: true, number: None };
         unknown.walk::<Error>(&*file, size, &mut |part| {
             let (role, record) = match part {
                 ForeignPart::Record(record) => (None, record),
                 // An end marker has no checksum, so any file may contain such bytes by chance.
-                ForeignPart::Remark(PieceRole::End, it) if it.offset > 0 && is_log.is_none() => {
+                ForeignPart::Remark(PieceRole::End, it) if it.offset > 0 && is_wal.is_none() => {
                     return Ok(());
                 }
                 ForeignPart::Remark(role, record) => (Some(role), record),
                 part => {
-                    is_damaged |= matches!(part, ForeignPart::Hole(hole) if hole.is_damage());
+                    is_corrupt |= matches!(part, ForeignPart::Hole(hole) if hole.is_corruption());
                     return Ok(());
                 }
             };
 
-            number = number.or(record.log);
-            narrow(&|it| it != LevelDb || record.log.is_none());
+            number = number.or(record.wal);
+            narrow(&|it| it != LevelDb || record.wal.is_none());
             let is_edit = |it| ForeignEdit::decode(it, record.bytes).is_ok();
             // A batch starts with an 8-byte sequence number, whose highest byte is zero.
             let is_batch =
                 || record.bytes.get(7) == Some(&0) && !is_edit(RocksDb) && !is_edit(Pebble);
-            let is_in_log = *is_log.get_or_insert_with(|| role.is_some() || is_batch());
-            match (role, is_in_log) {
+            let is_in_wal = *is_wal.get_or_insert_with(|| role.is_some() || is_batch());
+            match (role, is_in_wal) {
                 (Some(PieceRole::End), _) => has_end_marker = true,
                 (Some(_), _) => narrow(&|it| it == RocksDb),
                 (None, true) => narrow(&|it| ForeignBatch::decode(it, record.bytes).is_ok()),
@@ -213,17 +213,17 @@ impl ForeignJournal {
         // A WAL that was just created has no complete record, so only its name or its first
         // fragment identifies it.
         let name = file.path().file_name().unwrap_or_default().to_string_lossy();
-        let is_begun = !is_damaged
-            && matches!(ForeignName::of(&name), ForeignName::Log(_) | ForeignName::Segment(..))
+        let is_begun = !is_corrupt
+            && matches!(ForeignName::of(&name), ForeignName::Wal(_) | ForeignName::Segment(..))
             || super::unverified::begins_with_batch(&*file)?;
-        if is_log.is_none() && !is_begun {
+        if is_wal.is_none() && !is_begun {
             return Ok(None);
         }
-        let is_log = is_log.unwrap_or(true);
+        let is_wal = is_wal.unwrap_or(true);
 
         // RocksDB's reader accepts the fragments of all three engines.
         let dialect = if let [only] = engines[..] { only } else { RocksDb };
-        let source = RecordFile { dialect, is_log, number: number.map(u64::from) };
+        let source = RecordFile { dialect, is_wal, number: number.map(u64::from) };
         Ok(Some(ForeignJournal { file, source, engines, is_live: true }))
     }
 

@@ -10,7 +10,7 @@ pub(super) type KeyMap = fn(&[u8]) -> Option<Vec<u8>>;
 
 impl ForeignStore {
     pub(crate) fn with_key_map(&self, key_map: KeyMap) -> ForeignStore {
-        let mut store = ForeignStore { key_map: Some(key_map), sorted_logs: None, ..self.clone() };
+        let mut store = ForeignStore { key_map: Some(key_map), sorted_wals: None, ..self.clone() };
         // The order and range of an SSTable's keys do not hold for the mapped keys.
         for table in Arc::make_mut(&mut store.tables) {
             table.is_ordered = false;

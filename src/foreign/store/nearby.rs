@@ -40,7 +40,7 @@ pub(crate) enum DataKind {
     /// A store of BeachDB or of another engine.
     Store,
     Table,
-    Log,
+    Wal,
     Manifest,
     /// An SQLite file in which Chromium keeps an IndexedDB database.
     SqliteIndexedDb,
@@ -127,13 +127,13 @@ fn file_kind(vfs: &dyn Vfs, path: &Path) -> Option<DataKind> {
     let file = vfs.open(path, Access::Read).ok()?;
     let head = read(&*file, 0, BLOCK_SIZE as u64).ok()?;
     match identify(&*file).ok()? {
-        FileType::Log => Some(DataKind::Log),
+        FileType::Wal => Some(DataKind::Wal),
         FileType::Manifest => Some(DataKind::Manifest),
         FileType::Table => Some(DataKind::Table),
         _ if is_table(&*file) || partial::begins_like_snappy_block(&head) => Some(DataKind::Table),
         _ if matches!(record::piece(&head), RecordPiece::Intact { .. }) => {
-            let is_log = ForeignJournals::of(vfs, path).ok()??.files.first()?.source.is_log;
-            Some(if is_log { DataKind::Log } else { DataKind::Manifest })
+            let is_wal = ForeignJournals::of(vfs, path).ok()??.files.first()?.source.is_wal;
+            Some(if is_wal { DataKind::Wal } else { DataKind::Manifest })
         }
         _ => sqlite_kind(vfs, path),
     }

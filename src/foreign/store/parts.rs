@@ -204,8 +204,8 @@ pub(crate) fn read<E: From<Error>>(
     if !is_bounded {
         walk.table.check_filters_of(&walk.head, notes)?;
     }
-    let damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
-    let mut totals = TableTotals { damaged, ..TableTotals::default() };
+    let corrupt = notes.findings.iter().filter(|it| it.is_corruption()).count() as u64;
+    let mut totals = TableTotals { corrupt, ..TableTotals::default() };
     visit(ForeignItem::Head(&walk.head, &std::mem::take(&mut notes.findings)), None)?;
 
     // Visit the data blocks, which end where the first other block starts.
@@ -316,7 +316,7 @@ impl ForeignBlock {
     fn close(&mut self, notes: &mut ForeignNotes, totals: &mut TableTotals) -> &ForeignBlock {
         self.findings = std::mem::take(&mut notes.findings);
         totals.entries += self.entries;
-        totals.damaged += self.findings.len() as u64;
+        totals.corrupt += self.findings.len() as u64;
         self
     }
 }

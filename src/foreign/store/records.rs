@@ -38,7 +38,7 @@ pub struct RecordFile {
     /// The engine that wrote the file.
     pub dialect: Dialect,
     /// True for a WAL, false for a manifest.
-    pub is_log: bool,
+    pub is_wal: bool,
     /// The WAL's number. If it is unknown, the number in the first fragment is used.
     pub number: Option<u64>,
 }
@@ -57,7 +57,7 @@ pub struct ForeignRecord<'a> {
     /// block, and the other engines skip the rest of the file.
     pub is_skipped: bool,
     /// The low 32 bits of the WAL's number, if the fragments carry it.
-    pub log: Option<u32>,
+    pub wal: Option<u32>,
 }
 
 /// A part of a WAL or manifest.
@@ -78,18 +78,18 @@ pub enum ForeignPart<'a> {
 }
 
 impl RecordFile {
-    pub(super) fn log(dialect: Dialect, number: u64) -> RecordFile {
-        RecordFile { dialect, is_log: true, number: Some(number) }
+    pub(super) fn wal(dialect: Dialect, number: u64) -> RecordFile {
+        RecordFile { dialect, is_wal: true, number: Some(number) }
     }
 
     pub(super) fn manifest(dialect: Dialect) -> RecordFile {
-        RecordFile { dialect, is_log: false, number: None }
+        RecordFile { dialect, is_wal: false, number: None }
     }
 
     /// The finding for a record that is intact but malformed.
     #[must_use]
     pub fn unreadable(self, file: &dyn File, record: &ForeignRecord<'_>) -> Finding {
-        let code = if self.is_log { Code::RecordUnreadable } else { Code::EditUnreadable };
+        let code = if self.is_wal { Code::RecordUnreadable } else { Code::EditUnreadable };
         let what = "an intact record has invalid content";
         finding(code, file.path(), what).at(record.offset, record.size)
     }
@@ -105,8 +105,8 @@ impl RecordFile {
         size: u64,
         visit: &mut dyn FnMut(ForeignPart<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let log = self.number.map(|number| number as u32);
-        let at = WalkState { log, header: HEADER_SIZE, ..WalkState::default() };
+        let wal = self.number.map(|number| number as u32);
+        let at = WalkState { wal, header: HEADER_SIZE, ..WalkState::default() };
         let mut walk = RecordWalk { file, source: self, size, visit, at };
         for start in (0..size).step_by(BLOCK_SIZE) {
             walk.block(start)?;
@@ -136,16 +136,16 @@ pub(super) fn read(
                 return Ok(());
             }
             ForeignPart::Record(record) => {
-                (ByteUse::Damaged, record.size, Some(source.unreadable(file, &record)))
+                (ByteUse::Corrupt, record.size, Some(source.unreadable(file, &record)))
             }
             ForeignPart::Remark(..) => return Ok(()),
             ForeignPart::Hole(hole) => match hole.class {
-                HoleClass::FlippedBit => (ByteUse::Damaged, 0, Some(hole.finding)),
-                HoleClass::TornTail => (ByteUse::LogDead, hole.size, Some(hole.finding)),
-                _ => (ByteUse::Damaged, hole.size, Some(hole.finding)),
+                HoleClass::FlippedBit => (ByteUse::Corrupt, 0, Some(hole.finding)),
+                HoleClass::TornTail => (ByteUse::WalDead, hole.size, Some(hole.finding)),
+                _ => (ByteUse::Corrupt, hole.size, Some(hole.finding)),
             },
-            ForeignPart::Remains(_, size, _) => (ByteUse::LogDead, size, None),
-            ForeignPart::Unused(_, size) => (ByteUse::LogUnused, size, None),
+            ForeignPart::Remains(_, size, _) => (ByteUse::WalDead, size, None),
+            ForeignPart::Unused(_, size) => (ByteUse::WalUnused, size, None),
         };
 
         counted += size;
@@ -161,7 +161,7 @@ pub(super) fn read(
         Ok(())
     })?;
 
-    notes.overhead.add(ByteUse::LogOverhead, size - counted, 0);
+    notes.overhead.add(ByteUse::WalOverhead, size - counted, 0);
     Ok(())
 }
 
@@ -176,7 +176,7 @@ struct RecordWalk<'w, E> {
 /// The state of a scan over a file's records.
 #[derive(Default)]
 struct WalkState {
-    log: Option<u32>,
+    wal: Option<u32>,
     /// The size of the largest fragment header seen so far. A header larger than LevelDB's means
     /// that the file may be a recycled WAL.
     header: usize,
@@ -229,14 +229,14 @@ struct Fragment<'a> {
     role: PieceRole,
     /// The size of the fragment's header.
     header: usize,
-    log: Option<u32>,
+    wal: Option<u32>,
     data: &'a [u8],
 }
 
 impl WalkState {
     /// The log number that this WAL's fragments carry, if they carry any.
-    fn own_log(&self) -> Option<u32> {
-        if self.header > HEADER_SIZE { self.log } else { None }
+    fn own_wal(&self) -> Option<u32> {
+        if self.header > HEADER_SIZE { self.wal } else { None }
     }
 
     /// Records that no intact fragment of this WAL follows the fragment that ends at `end`.
@@ -256,7 +256,7 @@ enum WalkAnomaly {
     /// Bytes that are not a fragment of this WAL.
     Invalid,
     /// Corruption that neither a crash nor an older WAL explains.
-    Damage,
+    Corruption,
 }
 
 impl<E: From<Error>> RecordWalk<'_, E> {
@@ -274,8 +274,8 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             let offset = start + at as u64;
             let rest = &mut block[at..];
             let found = if is_due { record::any_piece(rest) } else { record::piece(rest) };
-            if let RecordPiece::Intact { role, header, log, data } = found {
-                self.add_fragment(Fragment { offset, role, header, log, data }, None)?;
+            if let RecordPiece::Intact { role, header, wal, data } = found {
+                self.add_fragment(Fragment { offset, role, header, wal, data }, None)?;
                 at += header + data.len();
                 is_due = true;
                 continue;
@@ -287,10 +287,10 @@ impl<E: From<Error>> RecordWalk<'_, E> {
                     matches!(found, RecordPiece::Cut(size) if at + size <= BLOCK_SIZE);
                 if searches < SEARCHES_MAX
                     && let Some((byte, bit)) = record::repair_bit_flip(rest)
-                    && let RecordPiece::Intact { role, header, log, data } = record::piece(rest)
+                    && let RecordPiece::Intact { role, header, wal, data } = record::piece(rest)
                 {
                     let flipped = Some((offset + byte as u64, bit));
-                    self.add_fragment(Fragment { offset, role, header, log, data }, flipped)?;
+                    self.add_fragment(Fragment { offset, role, header, wal, data }, flipped)?;
                     at += header + data.len();
                     is_due = true;
                     continue;
@@ -309,21 +309,21 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let at = &mut self.at;
         at.note_gap(at.used);
 
-        let claimed = at.log.and_then(|log| record::claimed_size(rest, log));
+        let claimed = at.wal.and_then(|wal| record::claimed_size(rest, wal));
         let end = claimed.map(|size| offset + (at.header + size) as u64);
         let anomaly = match end {
             _ if is_truncated => WalkAnomaly::Truncated,
             // The next two cases cannot be the remains of an older WAL in a recycled file. In the
             // first case, an older WAL would have left data after this fragment. In the second, it
             // would have left a fragment at the start of the block.
-            Some(end) if end == self.size => WalkAnomaly::Damage,
+            Some(end) if end == self.size => WalkAnomaly::Corruption,
             None if at.older.is_none() && offset.is_multiple_of(BLOCK_SIZE as u64) => {
-                WalkAnomaly::Damage
+                WalkAnomaly::Corruption
             }
             _ => WalkAnomaly::Invalid,
         };
 
-        if end.is_some() || anomaly == WalkAnomaly::Damage {
+        if end.is_some() || anomaly == WalkAnomaly::Corruption {
             at.own = end.unwrap_or(filled).min(filled);
         }
         at.anomaly = at.anomaly.max(anomaly);
@@ -337,20 +337,20 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         fragment: Fragment<'_>,
         flipped: Option<(u64, u8)>,
     ) -> Result<(), E> {
-        let Fragment { offset, role, header, log, data } = fragment;
+        let Fragment { offset, role, header, wal, data } = fragment;
         let part = if let PieceRole::Part { is_first, is_last } = role {
             Some((is_first, is_last))
         } else {
             None
         };
-        if self.source.dialect == Dialect::LevelDb && (part.is_none() || log.is_some()) {
+        if self.source.dialect == Dialect::LevelDb && (part.is_none() || wal.is_some()) {
             return self.unsupported("a RocksDB or Pebble record".into());
         }
 
         let at = &mut self.at;
         let size = header + data.len();
         if !at.is_plain {
-            at.log = at.log.or(log);
+            at.wal = at.wal.or(wal);
             at.header = at.header.max(header);
             at.is_plain = part.is_some() && at.header == HEADER_SIZE;
         }
@@ -360,16 +360,16 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let padding = at.header.max(if part.is_some() { 0 } else { size }) as u64;
         let follows = at.used == offset
             || (offset.is_multiple_of(BLOCK_SIZE as u64) && offset - at.used < padding);
-        if !follows || flipped.is_some() || log != at.own_log() {
+        if !follows || flipped.is_some() || wal != at.own_wal() {
             at.note_gap(at.used);
         }
         at.used = offset + size as u64;
 
         // The fragment belongs to another WAL that used the same file.
-        if log != at.own_log() {
-            at.has_newer |= log > at.log;
+        if wal != at.own_wal() {
+            at.has_newer |= wal > at.wal;
             at.anomaly = at.anomaly.max(WalkAnomaly::Invalid);
-            at.older = at.older.or(log);
+            at.older = at.older.or(wal);
             at.begun = None;
             at.is_skipped = true;
             return Ok(());
@@ -380,7 +380,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let is_lost =
             if is_first { at.begun.is_some() && !at.bytes.is_empty() } else { at.begun.is_none() };
         if is_lost || !follows || (at.anomaly > WalkAnomaly::None && is_first) {
-            at.anomaly = WalkAnomaly::Damage;
+            at.anomaly = WalkAnomaly::Corruption;
             at.begun = None;
             at.is_skipped |= self.source.dialect != Dialect::LevelDb;
         }
@@ -416,8 +416,8 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             return Ok(());
         }
 
-        let is_after_damage = std::mem::take(&mut self.at.anomaly) > WalkAnomaly::None;
-        if is_after_damage {
+        let is_after_corruption = std::mem::take(&mut self.at.anomaly) > WalkAnomaly::None;
+        if is_after_corruption {
             self.report(HoleClass::Hole, self.at.done..offset)?;
         }
         let RecordWalk { file, source, visit, at, .. } = self;
@@ -428,16 +428,16 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let is_first = !std::mem::replace(&mut at.has_record, true);
         at.done = at.used;
         at.older = None;
-        let log = at.own_log();
+        let wal = at.own_wal();
         let record =
-            ForeignRecord { bytes: &at.bytes, offset, size: at.used - offset, is_skipped, log };
+            ForeignRecord { bytes: &at.bytes, offset, size: at.used - offset, is_skipped, wal };
 
         match role {
             PieceRole::Part { .. } => {
                 // After corruption, try decompressing the first record anyway: the control record
                 // that enables compression may have been lost.
                 let may_be_packed =
-                    is_first && is_after_damage && source.dialect == Dialect::RocksDb;
+                    is_first && is_after_corruption && source.dialect == Dialect::RocksDb;
                 let is_unpacked = (at.is_compressed || may_be_packed)
                     && at.unpacker.zstd(record.bytes, &mut at.unpacked).is_some();
                 at.is_compressed |= is_unpacked;
@@ -466,16 +466,16 @@ impl<E: From<Error>> RecordWalk<'_, E> {
 
     fn end(mut self) -> Result<(), E> {
         let WalkState { done, used, own, anomaly, older, header, .. } = self.at;
-        let (own, is_damaged) = match header {
+        let (own, is_corrupt) = match header {
             HEADER_SIZE => (used, anomaly > WalkAnomaly::Truncated),
-            _ => (own.clamp(done, used), anomaly == WalkAnomaly::Damage),
+            _ => (own.clamp(done, used), anomaly == WalkAnomaly::Corruption),
         };
-        if (is_damaged || self.at.has_newer) && self.is_overtaken()? {
+        if (is_corrupt || self.at.has_newer) && self.is_overtaken()? {
             return Ok(());
         }
 
         if own > done {
-            let class = if is_damaged { HoleClass::Hole } else { HoleClass::TornTail };
+            let class = if is_corrupt { HoleClass::Hole } else { HoleClass::TornTail };
             self.report(class, done..own)?;
         }
         if used > own {
@@ -497,8 +497,8 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let size = record::claimed_header(&header).map_or(0, |it| it.fragment_size as u64);
         let room = BLOCK_SIZE as u64 - offset % BLOCK_SIZE as u64;
         let bytes = super::read(self.file, offset, size.min(room))?;
-        let own = self.at.own_log();
-        if matches!(record::piece(&bytes), RecordPiece::Intact { log, .. } if log == own) {
+        let own = self.at.own_wal();
+        if matches!(record::piece(&bytes), RecordPiece::Intact { wal, .. } if wal == own) {
             return Ok(true);
         }
         if own.is_some() && !self.file.is_in_place()? {
@@ -513,18 +513,18 @@ impl<E: From<Error>> RecordWalk<'_, E> {
     }
 
     fn hole(&self, class: HoleClass, extent: Range<u64>, flipped: Option<(u64, u8)>) -> Hole {
-        let ([manifest_code, log_code], what) = match class {
-            HoleClass::FlippedBit => ([Code::ManifestFlip, Code::LogFlip], "checksum mismatch"),
+        let ([manifest_code, wal_code], what) = match class {
+            HoleClass::FlippedBit => ([Code::ManifestFlip, Code::WalFlip], "checksum mismatch"),
             HoleClass::TornTail => {
-                ([Code::ManifestTorn, Code::LogTorn], "it ends inside a record, as after a crash")
+                ([Code::ManifestTorn, Code::WalTorn], "it ends inside a record, as after a crash")
             }
-            _ => ([Code::ManifestHole, Code::LogHole], "no intact record at this offset"),
+            _ => ([Code::ManifestHole, Code::WalHole], "no intact record at this offset"),
         };
         let why = flipped.map_or(String::new(), |(offset, bit)| {
             format!("one flipped bit explains it (bit {bit} at {offset:#x}), so nothing is lost; test the memory and the disk")
         });
 
-        let code = if self.source.is_log { log_code } else { manifest_code };
+        let code = if self.source.is_wal { wal_code } else { manifest_code };
         let offset = extent.start;
         let size = extent.end - offset;
         let finding = finding(code, self.file.path(), what).at(offset, size).because(why);

@@ -23,7 +23,7 @@ use crate::inspect::versions::DeadReason;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LoggedAt {
     /// The index of the WAL in the store's list of WALs.
-    pub(super) log: usize,
+    pub(super) wal: usize,
     /// The offset of the record that contains the operation.
     pub(super) offset: u64,
     /// The record's size in bytes.
@@ -45,7 +45,7 @@ struct PreparedOp {
 
 type OpVisitor<'v> = dyn FnMut(ForeignOp<'_>, LoggedAt, Option<DeadReason>) + 'v;
 
-struct LogReplay<'r> {
+struct WalReplay<'r> {
     store: &'r ForeignStore,
     visit: &'r mut OpVisitor<'r>,
     prepared: Transactions<PreparedOp>,
@@ -69,7 +69,7 @@ impl ForeignStore {
         notes: &mut ForeignNotes,
         visit: &mut OpVisitor<'_>,
     ) -> Result<u64> {
-        let mut replay = LogReplay {
+        let mut replay = WalReplay {
             store: self,
             visit,
             prepared: Transactions::default(),
@@ -80,10 +80,10 @@ impl ForeignStore {
             chain: WalChain::new(self),
             total: 0,
         };
-        for (index, log) in self.logs.iter().enumerate().filter(|(_, log)| log.is_live || all) {
-            let log_notes = if log.is_live { &mut *notes } else { &mut ForeignNotes::default() };
-            let result = replay.log(index, log_notes);
-            if let Some(skipped) = skip_if_obsolete(log.is_live, result)? {
+        for (index, wal) in self.wals.iter().enumerate().filter(|(_, wal)| wal.is_live || all) {
+            let wal_notes = if wal.is_live { &mut *notes } else { &mut ForeignNotes::default() };
+            let result = replay.wal(index, wal_notes);
+            if let Some(skipped) = skip_if_obsolete(wal.is_live, result)? {
                 notes.findings.push(skipped);
             }
         }
@@ -91,9 +91,9 @@ impl ForeignStore {
         for ops in std::mem::take(&mut replay.prepared).into_pending() {
             replay.visit_uncommitted(ops, DeadReason::Pending);
         }
-        if let Some(log) = replay.early {
+        if let Some(wal) = replay.early {
             let what = "transactions write before they commit, so the order of versions is uncertain and SSTables may contain uncommitted versions";
-            notes.findings.push(finding(Code::Uncertain, self.logs[log].file.path(), what));
+            notes.findings.push(finding(Code::Uncertain, self.wals[wal].file.path(), what));
         }
         notes.findings.extend(replay.segments.finish());
         // Write-prepared transactions use sequence numbers that no operation has.
@@ -105,61 +105,61 @@ impl ForeignStore {
 
     /// Reads the live WALs, and returns the findings that only their order reveals: operations
     /// that are lost between two WALs, and sequence numbers that two WALs share.
-    pub(crate) fn findings_between_logs(&self) -> Result<Vec<Finding>> {
+    pub(crate) fn findings_between_wals(&self) -> Result<Vec<Finding>> {
         let mut notes = ForeignNotes::default();
-        if self.logs.iter().filter(|log| log.is_live).count() > 1 {
+        if self.wals.iter().filter(|wal| wal.is_live).count() > 1 {
             self.replay(/* all */ false, &mut notes, &mut |_, _, _| {})?;
         }
-        notes.findings.retain(|found| matches!(found.code, Code::LogsGap | Code::RecordOutOfOrder));
+        notes.findings.retain(|found| matches!(found.code, Code::WalsGap | Code::RecordOutOfOrder));
         Ok(notes.findings)
     }
 }
 
-impl LogReplay<'_> {
+impl WalReplay<'_> {
     /// Replays the WAL file with this index. In an obsolete file, an unsupported batch causes an
     /// error only after the other batches were visited.
-    fn log(&mut self, index: usize, notes: &mut ForeignNotes) -> Result<()> {
-        let ForeignStore { dialect, ref logs, .. } = *self.store;
-        let log = &logs[index];
+    fn wal(&mut self, index: usize, notes: &mut ForeignNotes) -> Result<()> {
+        let ForeignStore { dialect, ref wals, .. } = *self.store;
+        let wal = &wals[index];
         let has_stopped = self.is_skipped && dialect != Dialect::LevelDb;
 
         let earlier_findings = notes.findings.len();
         let mut overhead = 0;
         let mut end = 0;
         let mut supported = Ok(());
-        self.segments.begin(log);
-        records::read(&*log.file, RecordFile::log(dialect, log.number.0), notes, &mut |record| {
+        self.segments.begin(wal);
+        records::read(&*wal.file, RecordFile::wal(dialect, wal.number.0), notes, &mut |record| {
             let ForeignRecord { offset, size, .. } = record;
             end = offset + size;
             let batch = match ForeignBatch::decode(dialect, record.bytes) {
-                Err(unknown @ ForeignDecodeError::Unknown(_)) if !log.is_live => {
+                Err(unknown @ ForeignDecodeError::Unknown(_)) if !wal.is_live => {
                     supported = Err(unknown);
                     return Ok(());
                 }
                 batch => batch?,
             };
 
-            self.is_skipped = log.is_live && (has_stopped || record.is_skipped);
+            self.is_skipped = wal.is_live && (has_stopped || record.is_skipped);
             overhead += size;
             self.total += size;
             if !self.segments.is_repeated(&batch) {
-                self.chain.begin_batch(log, &batch);
-                let at = LoggedAt { log: index, offset, size, position: 0, bytes: 0 };
+                self.chain.begin_batch(wal, &batch);
+                let at = LoggedAt { wal: index, offset, size, position: 0, bytes: 0 };
                 overhead -= self.batch(batch, at, record.bytes.len() as u64);
             }
             Ok(())
         })?;
-        notes.overhead.add(ByteUse::LogOverhead, overhead, 0);
+        notes.overhead.add(ByteUse::WalOverhead, overhead, 0);
 
         // The next segment of this WAL may repeat a record that is torn in this segment.
-        if log.is_live && logs.get(index + 1).is_some_and(|next| next.number == log.number) {
+        if wal.is_live && wals.get(index + 1).is_some_and(|next| next.number == wal.number) {
             let tail =
-                notes.findings.pop_if(|it| it.path == log.file.path() && it.offset >= Some(end));
+                notes.findings.pop_if(|it| it.path == wal.file.path() && it.offset >= Some(end));
             self.segments.suspect(tail);
         } else {
-            self.chain.end_log(log, &notes.findings[earlier_findings..]);
+            self.chain.end_wal(wal, &notes.findings[earlier_findings..]);
         }
-        none_if_malformed(&*log.file, supported)?;
+        none_if_malformed(&*wal.file, supported)?;
         Ok(())
     }
 
@@ -184,7 +184,7 @@ impl LogReplay<'_> {
                             at,
                         });
                     } else {
-                        self.write(op, at, at.log);
+                        self.write(op, at, at.wal);
                     }
 
                     // A range deletion is not a version of a key, so its bytes count as record
@@ -196,7 +196,7 @@ impl LogReplay<'_> {
                 }
                 BatchItem::Begin { is_early } => {
                     if is_early && self.early.is_none() {
-                        self.early = Some(at.log);
+                        self.early = Some(at.wal);
                     }
                 }
                 marker => match (self.prepared.apply(&mut batch, marker), marker) {
@@ -206,7 +206,7 @@ impl LogReplay<'_> {
                             ops.unwrap_or_default(),
                             first,
                             time.unwrap_or_default(),
-                            at.log,
+                            at.wal,
                         );
                     }
                     (Outcome::RolledBack(ops), _) => {
@@ -219,7 +219,7 @@ impl LogReplay<'_> {
         counted
     }
 
-    fn commit(&mut self, ops: Vec<PreparedOp>, first: Option<u64>, time: &[u8], log: usize) {
+    fn commit(&mut self, ops: Vec<PreparedOp>, first: Option<u64>, time: &[u8], wal: usize) {
         for (count, PreparedOp { op, mut key, mut value, at }) in (0..).zip(ops) {
             if self.store.key_format(op.family).has_timestamps {
                 let set_timestamp = |key: &mut Vec<u8>| {
@@ -236,29 +236,29 @@ impl LogReplay<'_> {
                 Some(first) => Trailer((first + count) << 8 | op.trailer.0 & 0xff),
                 None => op.trailer,
             };
-            self.write(ForeignOp { key: &key, value: &value, trailer, ..op }, at, log);
+            self.write(ForeignOp { key: &key, value: &value, trailer, ..op }, at, wal);
         }
     }
 
     fn visit_uncommitted(&mut self, ops: Vec<PreparedOp>, why: DeadReason) {
         for PreparedOp { op, key, value, at } in ops {
-            let why = if self.store.logs[at.log].is_live { why } else { DeadReason::DroppedLog };
+            let why = if self.store.wals[at.wal].is_live { why } else { DeadReason::DroppedWal };
             (self.visit)(ForeignOp { key: &key, value: &value, ..op }, at, Some(why));
         }
     }
 
     /// Visits an operation that took effect in the WAL with index `log`.
-    fn write(&mut self, op: ForeignOp<'_>, at: LoggedAt, log: usize) {
-        let LogReplay { store, is_skipped, .. } = *self;
-        let log = &store.logs[log];
+    fn write(&mut self, op: ForeignOp<'_>, at: LoggedAt, wal: usize) {
+        let WalReplay { store, is_skipped, .. } = *self;
+        let wal = &store.wals[wal];
         let dead = match store.families.get(&op.family) {
             _ if !store.has_manifest() => Some(DeadReason::NoManifest),
-            _ if !log.is_live => Some(DeadReason::DroppedLog),
+            _ if !wal.is_live => Some(DeadReason::DroppedWal),
             None => Some(DeadReason::DroppedFamily),
-            Some(it) if store.dialect == Dialect::RocksDb && log.number.0 < it.log => {
+            Some(it) if store.dialect == Dialect::RocksDb && wal.number.0 < it.wal => {
                 Some(DeadReason::Flushed)
             }
-            Some(_) => is_skipped.then_some(DeadReason::BehindDamage),
+            Some(_) => is_skipped.then_some(DeadReason::BehindCorruption),
         };
         self.chain.add_operation(op.trailer.seqno());
         (self.visit)(op, at, dead);

@@ -55,7 +55,7 @@ pub(crate) struct ResolvedOp<'a> {
 
 /// Resolves the batches of one WAL.
 #[derive(Debug)]
-pub(crate) struct LogResolver<'a> {
+pub(crate) struct WalResolver<'a> {
     number: Option<u64>,
     state: Option<&'a ForeignState>,
     /// The size of the timestamp at the end of each key, by column family.
@@ -63,16 +63,16 @@ pub(crate) struct LogResolver<'a> {
     open: &'a mut OpenTransactions,
 }
 
-impl<'a> LogResolver<'a> {
+impl<'a> WalResolver<'a> {
     pub(crate) fn new(
         journal: &ForeignJournal,
         state: Option<&'a ForeignState>,
         open: &'a mut OpenTransactions,
-    ) -> LogResolver<'a> {
+    ) -> WalResolver<'a> {
         let families = state.iter().flat_map(|state| &state.families);
         let timed = families.filter(|(_, it)| family::has_timestamps(it.comparator.as_deref()));
         let timestamp_sizes = timed.map(|(number, _)| (*number, size_of::<u64>())).collect();
-        LogResolver { number: journal.source.number, state, timestamp_sizes, open }
+        WalResolver { number: journal.source.number, state, timestamp_sizes, open }
     }
 
     /// Takes note of a record that is not a batch.
@@ -136,8 +136,8 @@ impl<'a> LogResolver<'a> {
         let is_old = self.state.is_some_and(|state| {
             family.is_none_or(|family| {
                 !op.is_prepared
-                    && self.number < family.log
-                    && self.number != Some(state.previous_log)
+                    && self.number < family.wal
+                    && self.number != Some(state.previous_wal)
             })
         });
         let keyspace = family::keyspace(op.family);

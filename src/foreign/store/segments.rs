@@ -10,7 +10,7 @@ use super::files::ForeignName;
 use super::finding;
 use crate::foreign::format::batch::ForeignBatch;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::inventory::StoreLog;
+use crate::inspect::inventory::StoreWal;
 
 /// Follows the sequence numbers through the WAL files of a store, oldest first.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(super) struct SegmentJoiner {
     /// The sequence number after the last batch.
     next_seqno: u64,
     /// The sequence number after the batches of the current WAL.
-    log_end: u64,
+    wal_end: u64,
     /// Findings that apply unless the next batch continues the sequence numbers.
     suspected: Vec<Finding>,
     confirmed: Vec<Finding>,
@@ -28,9 +28,9 @@ pub(super) struct SegmentJoiner {
 
 impl SegmentJoiner {
     /// Starts the next file.
-    pub(super) fn begin(&mut self, log: &StoreLog) {
-        let number = log.number.0;
-        let path = log.file.path();
+    pub(super) fn begin(&mut self, wal: &StoreWal) {
+        let number = wal.number.0;
+        let path = wal.file.path();
         let index = segment_index(path);
 
         let expected = match self.current.replace((number, index)) {
@@ -38,13 +38,13 @@ impl SegmentJoiner {
                 previous_index + 1
             }
             _ => {
-                self.log_end = 0;
+                self.wal_end = 0;
                 0
             }
         };
-        if index > expected && log.is_live {
+        if index > expected && wal.is_live {
             let what = format!("segment {expected} of this WAL is missing, and may hold writes");
-            self.suspected.push(finding(Code::LogUnread, path, what));
+            self.suspected.push(finding(Code::WalUnread, path, what));
         }
     }
 
@@ -55,8 +55,8 @@ impl SegmentJoiner {
         }
         if batch.first > self.next_seqno {
             for mut found in self.suspected.drain(..) {
-                if found.code == Code::LogTorn {
-                    found.code = Code::LogUnread;
+                if found.code == Code::WalTorn {
+                    found.code = Code::WalUnread;
                     found.what += ", and the next segment does not repeat that record";
                 }
                 self.confirmed.push(found);
@@ -64,11 +64,11 @@ impl SegmentJoiner {
         }
         self.suspected.clear();
 
-        if self.current.is_some_and(|(_, index)| index > 0) && batch.first < self.log_end {
+        if self.current.is_some_and(|(_, index)| index > 0) && batch.first < self.wal_end {
             return true;
         }
         self.next_seqno = batch.first + u64::from(batch.count);
-        self.log_end = self.next_seqno;
+        self.wal_end = self.next_seqno;
         false
     }
 

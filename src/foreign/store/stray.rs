@@ -24,8 +24,8 @@ impl ForeignStore {
             // A manifest lists every live SSTable, whereas any WAL may hold newer writes.
             let code = if self.has_manifest() { Code::Orphan } else { Code::Uncertain };
             (code, "an SSTable", "beach-sstDump")
-        } else if is_log(file, &name)? {
-            (Code::LogUnread, "a WAL", "beach-walDump")
+        } else if is_wal(file, &name)? {
+            (Code::WalUnread, "a WAL", "beach-walDump")
         } else {
             return Ok(());
         };
@@ -38,12 +38,12 @@ impl ForeignStore {
 }
 
 /// Whether a file starts with a WAL record, or is a `.log` file that is numbered or binary.
-fn is_log(file: &Arc<dyn File>, name: &str) -> Result<bool> {
+fn is_wal(file: &Arc<dyn File>, name: &str) -> Result<bool> {
     let head = vfs::read_all(&**file, record::BLOCK_SIZE as u64)?;
     if !matches!(record::piece(&head), RecordPiece::Intact { .. }) {
         let is_numbered = name.bytes().take_while(u8::is_ascii_digit).count() >= 6;
         return Ok(name.ends_with(".log") && (is_numbered || head.contains(&0)));
     }
     // Manifests have the same record format.
-    Ok(!matches!(ForeignJournal::recognise(Arc::clone(file)), Ok(Some(it)) if !it.source.is_log))
+    Ok(!matches!(ForeignJournal::recognise(Arc::clone(file)), Ok(Some(it)) if !it.source.is_wal))
 }

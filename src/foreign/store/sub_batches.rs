@@ -24,9 +24,9 @@ impl ForeignStore {
 
         let mut is_proven = false;
         let mut taken = 0..0;
-        for log in self.logs.iter().filter(|log| log.is_live) {
-            let source = RecordFile::log(self.dialect, log.number.0);
-            records::read(&*log.file, source, &mut ForeignNotes::default(), &mut |record| {
+        for wal in self.wals.iter().filter(|wal| wal.is_live) {
+            let source = RecordFile::wal(self.dialect, wal.number.0);
+            records::read(&*wal.file, source, &mut ForeignNotes::default(), &mut |record| {
                 let mut batch = ForeignBatch::decode(self.dialect, record.bytes)?;
                 let mut count = 0;
                 for item in batch.by_ref() {

@@ -10,23 +10,23 @@ use crate::error::{Error, Result};
 use crate::foreign::format::batch::ForeignOp;
 use crate::foreign::format::dialect::{Dialect, ForeignKind};
 use crate::foreign::format::record::{self, PieceRole};
-use crate::inspect::inventory::StoreLog;
+use crate::inspect::inventory::StoreWal;
 use crate::vfs::Vfs;
 
 const TIMESTAMP_SIZE: usize = 8;
 
 impl ForeignStore {
     /// Records for each column family the live WALs whose keys predate a switch.
-    pub(super) fn find_switched_logs(&mut self, vfs: &dyn Vfs) -> Result<()> {
+    pub(super) fn find_switched_wals(&mut self, vfs: &dyn Vfs) -> Result<()> {
         // A switch needs a reopen, which starts a new WAL. So the newest WAL is never affected.
-        let older = &self.logs[..self.logs.len().saturating_sub(1)];
+        let older = &self.wals[..self.wals.len().saturating_sub(1)];
         if self.dialect != Dialect::RocksDb || !self.has_manifest() || older.is_empty() {
             return Ok(());
         }
 
         let may_switch_on = self.may_switch_on(vfs)?;
-        for (index, log) in older.iter().enumerate().filter(|(_, log)| log.is_live) {
-            let (declared, is_intact) = families_with_timestamps(log)?;
+        for (index, wal) in older.iter().enumerate().filter(|(_, wal)| wal.is_live) {
+            let (declared, is_intact) = families_with_timestamps(wal)?;
             for (number, it) in &mut self.families {
                 let format = it.key_format(family::keyspace(*number));
                 let is_switched = if format.has_timestamps {
@@ -40,7 +40,7 @@ impl ForeignStore {
                         )
                 };
                 if is_switched {
-                    it.switched_logs.insert(index);
+                    it.switched_wals.insert(index);
                 }
             }
         }
@@ -52,10 +52,10 @@ impl ForeignStore {
     pub(super) fn with_current_timestamps<'a>(
         &self,
         op: ForeignOp<'a>,
-        log: usize,
+        wal: usize,
         buffers: &'a mut [Vec<u8>; 2],
     ) -> ForeignOp<'a> {
-        if !self.families.get(&op.family).is_some_and(|it| it.switched_logs.contains(&log)) {
+        if !self.families.get(&op.family).is_some_and(|it| it.switched_wals.contains(&wal)) {
             return op;
         }
 
@@ -81,11 +81,11 @@ impl ForeignStore {
 }
 
 /// Returns the column families for which a WAL declares timestamps, and whether the WAL is intact.
-fn families_with_timestamps(log: &StoreLog) -> Result<(HashSet<u32>, bool)> {
+fn families_with_timestamps(wal: &StoreWal) -> Result<(HashSet<u32>, bool)> {
     let mut families = HashSet::new();
     let mut is_intact = true;
-    let source = RecordFile::log(Dialect::RocksDb, log.number.0);
-    source.walk::<Error>(&*log.file, log.file.size()?, &mut |part| {
+    let source = RecordFile::wal(Dialect::RocksDb, wal.number.0);
+    source.walk::<Error>(&*wal.file, wal.file.size()?, &mut |part| {
         match part {
             ForeignPart::Remark(PieceRole::TimeSizes, it) => {
                 for (family, size) in record::time_sizes(it.bytes) {
@@ -94,7 +94,7 @@ fn families_with_timestamps(log: &StoreLog) -> Result<(HashSet<u32>, bool)> {
                     }
                 }
             }
-            ForeignPart::Hole(hole) => is_intact &= !hole.is_damage() || hole.flipped.is_some(),
+            ForeignPart::Hole(hole) => is_intact &= !hole.is_corruption() || hole.flipped.is_some(),
             _ => {}
         }
         Ok(())

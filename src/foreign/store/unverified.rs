@@ -30,7 +30,7 @@ type Visitor<'v, E> = &'v mut dyn FnMut(UnverifiedItem<'_>) -> Result<(), E>;
 
 /// Returns the offset and size of the region that a finding reports, if it may contain entries.
 pub(crate) fn region(found: &Finding) -> Option<(u64, u64)> {
-    let has_entries = matches!(found.code, Code::LogTorn | Code::LogHole | Code::BlockDamaged);
+    let has_entries = matches!(found.code, Code::WalTorn | Code::WalHole | Code::BlockCorrupt);
     let is_skipped = found.is_foreign && !found.is_bit_corrected();
     if !has_entries || !is_skipped {
         return None;
@@ -66,19 +66,19 @@ pub(crate) fn read_table<E: From<Error>>(
 
 /// Visits the operations at the start of each unreadable record of a WAL. `number` is the WAL's
 /// number, if it is known.
-pub(crate) fn read_log<E: From<Error>>(
+pub(crate) fn read_wal<E: From<Error>>(
     file: &dyn File,
     number: Option<u64>,
     visit: Visitor<'_, E>,
 ) -> Result<(), E> {
     // RocksDB's reader accepts the fragments of all three engines.
-    let source = RecordFile { dialect: Dialect::RocksDb, is_log: true, number };
+    let source = RecordFile { dialect: Dialect::RocksDb, is_wal: true, number };
     source.walk(file, file.size()?, &mut |part| {
         let ForeignPart::Hole(hole) = part else { return Ok(()) };
         visit(UnverifiedItem::Finding(&hole.finding))?;
         let Some((offset, size)) = region(&hole.finding) else { return Ok(()) };
         let bytes = read(file, offset, size.min(SIZE_MAX as u64))?;
-        let mut records = DamagedRecords { rest: &bytes, offset };
+        let mut records = CorruptRecords { rest: &bytes, offset };
         while let Some((offset, record)) = records.next_record() {
             let unpacked = prefix::decompress(ForeignCompression::Zstd, &record, SIZE_MAX);
             let batch = if unpacked.is_empty() { &record } else { &unpacked };
@@ -99,13 +99,13 @@ pub(super) fn begins_with_batch(file: &dyn File) -> Result<bool> {
 }
 
 /// Joins the fragments in a region of a WAL into records, regardless of their checksums.
-struct DamagedRecords<'a> {
+struct CorruptRecords<'a> {
     rest: &'a [u8],
     /// The offset of `rest` in the file.
     offset: u64,
 }
 
-impl<'a> DamagedRecords<'a> {
+impl<'a> CorruptRecords<'a> {
     /// Returns the offset and the content of the next record whose first header is readable.
     fn next_record(&mut self) -> Option<(u64, Vec<u8>)> {
         let mut begun = None;

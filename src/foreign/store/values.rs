@@ -41,7 +41,7 @@ pub(super) struct ValueReader {
     /// Pebble's blob files that were read recently, by number.
     pebble_files: HashMap<u64, PebbleBlobFile>,
     /// The number of corrupt values in each blob file.
-    damaged: HashMap<u64, u64>,
+    corrupt: HashMap<u64, u64>,
 }
 
 impl ValueReader {
@@ -154,7 +154,7 @@ impl ValueReader {
         let table = it.place.table.map_or(0, |(table, _)| table.number.0);
         let Some(number) = store.pebble_blobs.file_of(table, handle.reference) else {
             let what = "the manifest does not name the blob file of its values";
-            notes.findings.push(finding(Code::BlobDamaged, it.place.path, what));
+            notes.findings.push(finding(Code::BlobCorrupt, it.place.path, what));
             set(it, None);
             return Ok(());
         };
@@ -177,8 +177,8 @@ impl ValueReader {
         let found = blobs.value(handle, notes)?;
         if found.is_none() {
             let lost =
-                finding(Code::BlobDamaged, file.path(), "a value is lost").of_keys(it.key, it.key);
-            notes.findings.push(limited(&mut self.damaged, number, lost));
+                finding(Code::BlobCorrupt, file.path(), "a value is lost").of_keys(it.key, it.key);
+            notes.findings.push(limited(&mut self.corrupt, number, lost));
         }
         it.detail.blob = found.map(|(_, offset)| (file.path(), offset));
         set(it, found.map(|(value, _)| value));
@@ -230,9 +230,9 @@ impl ValueReader {
         };
 
         if !is_read {
-            let lost = finding(Code::BlobDamaged, file.path(), "no intact value at this offset");
+            let lost = finding(Code::BlobCorrupt, file.path(), "no intact value at this offset");
             let lost = lost.at(offset, size).of_keys(it.key, it.key);
-            notes.findings.push(limited(&mut self.damaged, place.file, lost));
+            notes.findings.push(limited(&mut self.corrupt, place.file, lost));
         }
         Ok(is_read)
     }

@@ -5,8 +5,8 @@
 //! which are sorted in the same way. An SSTable is opened before any key in its range is returned,
 //! so its range deletions are known in time.
 
-mod logs;
 mod sorter;
+mod wals;
 
 use std::cmp::Reverse;
 use std::collections::{HashSet, VecDeque};
@@ -31,8 +31,8 @@ use crate::inspect::versions::{
     VersionQuery, VersionSource, Versions,
 };
 use crate::types::{SeqNo, ValueKind};
-pub(super) use logs::SortedLogs;
 use sorter::{SortedCursor, VersionSorter};
+pub(super) use wals::SortedWals;
 
 /// The size in bytes of the versions that are sorted in memory at a time. Encoding them takes up to
 /// as much again.
@@ -71,7 +71,7 @@ pub(super) struct ForeignVersions {
 enum Origin {
     Run,
     Unordered,
-    Logs,
+    Wals,
 }
 
 /// The state shared by all sources of versions.
@@ -381,7 +381,7 @@ impl ForeignVersions {
 
     fn advance(&mut self) -> Result<()> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            self.logged = self.reading.open_logs()?;
+            self.logged = self.reading.open_wals()?;
             self.sorted = self.sort_unordered()?;
             for run in 0..self.runs.len() {
                 self.advance_run(run)?;
@@ -397,7 +397,7 @@ impl ForeignVersions {
                 }
             }
             Origin::Unordered => self.sorted.advance()?,
-            Origin::Logs => self.logged.advance()?,
+            Origin::Wals => self.logged.advance()?,
         }
         Ok(())
     }
@@ -458,7 +458,7 @@ impl VersionSource for ForeignVersions {
         let mut earliest = merged.map(|it| (it.key(), it.age, it.meta(), it.walk.value()));
         self.source = merged.map(|_| Origin::Run);
         for (source, head) in
-            [(Origin::Unordered, self.sorted.first()), (Origin::Logs, self.logged.first())]
+            [(Origin::Unordered, self.sorted.first()), (Origin::Wals, self.logged.first())]
         {
             let Some(((key, age), (meta, value))) = head else { continue };
             if earliest.is_none_or(|(other_key, other_age, ..)| {
@@ -478,7 +478,7 @@ impl VersionSource for ForeignVersions {
         let table = store.tables.get(file).map(|it| &it.table.file);
         let file = match table {
             Some(table) => &*table.file,
-            None => &*store.logs[file - store.tables.len()].file,
+            None => &*store.wals[file - store.tables.len()].file,
         };
         let mut version = KeyVersion {
             key,

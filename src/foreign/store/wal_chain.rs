@@ -9,7 +9,7 @@ use super::{ForeignStore, finding};
 use crate::foreign::format::batch::ForeignBatch;
 use crate::foreign::format::dialect::Dialect;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::inventory::StoreLog;
+use crate::inspect::inventory::StoreWal;
 use crate::types::SeqNo;
 
 /// Follows the sequence numbers through the WALs, oldest first.
@@ -26,7 +26,7 @@ pub(super) struct WalChain<'s> {
 }
 
 struct EndedWal<'s> {
-    log: &'s StoreLog,
+    wal: &'s StoreWal,
     is_torn: bool,
 }
 
@@ -43,7 +43,7 @@ impl<'s> WalChain<'s> {
     }
 
     /// Records the start of a batch in `log`.
-    pub(super) fn begin_batch(&mut self, log: &StoreLog, batch: &ForeignBatch<'_>) {
+    pub(super) fn begin_batch(&mut self, wal: &StoreWal, batch: &ForeignBatch<'_>) {
         let expected = self.next_seqno.replace(batch.first);
         let Some(previous) = self.previous.take() else { return };
         // Transactions can write before they commit, so their numbers need not ascend.
@@ -54,7 +54,7 @@ impl<'s> WalChain<'s> {
                 "it begins at seqno {}, which an earlier WAL has used; these files come from two copies of the store",
                 batch.first
             );
-            self.findings.push(finding(Code::RecordOutOfOrder, log.file.path(), what));
+            self.findings.push(finding(Code::RecordOutOfOrder, wal.file.path(), what));
             return;
         }
 
@@ -69,11 +69,11 @@ impl<'s> WalChain<'s> {
 
         if previous.is_torn || self.store.dialect == Dialect::LevelDb {
             let evidence = format!("the next WAL begins at seqno {}", batch.first);
-            self.report_lost_end(previous.log, &evidence);
+            self.report_lost_end(previous.wal, &evidence);
         } else if self.store.options.lacks_transactions {
             let what = "either the application ingested a file or wrote with disableWAL, or \
                 records before this WAL are missing";
-            self.findings.push(finding(Code::SeqnosSkipped, log.file.path(), what));
+            self.findings.push(finding(Code::SeqnosSkipped, wal.file.path(), what));
         }
     }
 
@@ -86,49 +86,49 @@ impl<'s> WalChain<'s> {
     }
 
     /// Records the end of a WAL. `findings` are the problems inside that WAL.
-    pub(super) fn end_log(&mut self, log: &'s StoreLog, findings: &[Finding]) {
-        let is_needed = self.store.families.values().any(|family| family.log <= log.number.0);
-        let is_reported = findings.iter().any(Finding::is_damage);
-        let is_torn = findings.iter().any(|found| found.code == Code::LogTorn);
+    pub(super) fn end_wal(&mut self, wal: &'s StoreWal, findings: &[Finding]) {
+        let is_needed = self.store.families.values().any(|family| family.wal <= wal.number.0);
+        let is_reported = findings.iter().any(Finding::is_corruption);
+        let is_torn = findings.iter().any(|found| found.code == Code::WalTorn);
         self.has_lost_records |= is_torn || is_reported;
-        if self.has_lost_records || !log.is_live || !is_needed {
+        if self.has_lost_records || !wal.is_live || !is_needed {
             self.last_intact = None;
         }
-        if !self.store.has_manifest() || !log.is_live || !is_needed || is_reported {
+        if !self.store.has_manifest() || !wal.is_live || !is_needed || is_reported {
             self.next_seqno = None;
             self.previous = None;
             return;
         }
 
         // A first WAL without any intact record would have continued the SSTables.
-        if self.next_seqno.is_none() && !self.was_flushed_in_part(log) {
+        if self.next_seqno.is_none() && !self.was_flushed_in_part(wal) {
             self.next_seqno = self.store.last_seqno.map(|last| last.saturating_add(1));
         }
         // An empty WAL does not replace a torn one.
         if self.previous.as_ref().is_none_or(|previous| !previous.is_torn) {
-            self.previous = Some(EndedWal { log, is_torn });
+            self.previous = Some(EndedWal { wal, is_torn });
         }
     }
 
     /// Returns the findings about gaps and overlaps.
     pub(super) fn finish(mut self) -> Vec<Finding> {
-        if let Some(EndedWal { log, is_torn: true }) = self.previous
-            && self.was_flushed_in_part(log)
+        if let Some(EndedWal { wal, is_torn: true }) = self.previous
+            && self.was_flushed_in_part(wal)
             && let Some(flushed) = self.store.last_seqno
             && self.next_seqno.is_none_or(|next| next <= flushed)
         {
-            self.report_lost_end(log, &format!("the SSTables reach seqno {flushed}"));
+            self.report_lost_end(wal, &format!("the SSTables reach seqno {flushed}"));
         }
         self.findings
     }
 
     /// Whether any column family has flushed its operations in this WAL.
-    fn was_flushed_in_part(&self, log: &StoreLog) -> bool {
-        log.number.0 < self.store.newest_recorded_log()
+    fn was_flushed_in_part(&self, wal: &StoreWal) -> bool {
+        wal.number.0 < self.store.newest_recorded_wal()
     }
 
-    fn report_lost_end(&mut self, log: &StoreLog, evidence: &str) {
+    fn report_lost_end(&mut self, wal: &StoreWal, evidence: &str) {
         let what = format!("operations after the last record of this WAL are lost: {evidence}");
-        self.findings.push(finding(Code::LogsGap, log.file.path(), what));
+        self.findings.push(finding(Code::WalsGap, wal.file.path(), what));
     }
 }

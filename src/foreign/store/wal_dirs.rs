@@ -17,31 +17,31 @@ use crate::vfs::{Access, Vfs};
 const COMPONENTS_MAX: usize = 4;
 
 impl ForeignStore {
-    /// Returns the directory that `option` names, if it exists. With `first_log`, the directory must
+    /// Returns the directory that `option` names, if it exists. With `first_wal`, the directory must
     /// hold a WAL with at least that number.
     pub(super) fn find_wal_dir(
         &mut self,
         vfs: &dyn Vfs,
         option: &str,
-        first_log: Option<u64>,
+        first_wal: Option<u64>,
     ) -> Option<PathBuf> {
-        let logs_in = |dir: &Path| log_sizes(vfs, dir, first_log.unwrap_or(0));
+        let wals_in = |dir: &Path| wal_sizes(vfs, dir, first_wal.unwrap_or(0));
         let candidates = self.candidate_dirs(self.options.dir(option)?).into_iter();
         let mut found = candidates
-            .filter_map(|dir| Some((logs_in(&dir)?, dir)))
-            .filter(|(logs, _)| first_log.is_none() || !logs.is_empty());
-        let (logs, dir) = found.next()?;
+            .filter_map(|dir| Some((wals_in(&dir)?, dir)))
+            .filter(|(wals, _)| first_wal.is_none() || !wals.is_empty());
+        let (wals, dir) = found.next()?;
 
         // Two paths to the same directory also differ if the engine writes in between. Listing the
         // first directory again rules that out.
-        if let Some((_, other)) = found.find(|(other_logs, _)| *other_logs != logs)
-            && logs_in(&dir) == Some(logs)
+        if let Some((_, other)) = found.find(|(other_wals, _)| *other_wals != wals)
+            && wals_in(&dir) == Some(wals)
         {
             let what = format!(
                 "this directory also matches the option {option}, but its WALs differ from those in {}, which were read instead",
                 dir.display()
             );
-            self.findings.push(finding(Code::LogUnread, &other, what));
+            self.findings.push(finding(Code::WalUnread, &other, what));
         }
         self.hints.push(format!("reading WALs from {} (option {option})", dir.display()));
         Some(dir)
@@ -49,7 +49,7 @@ impl ForeignStore {
 
     /// Returns the directory in which RocksDB keeps this store's old WALs, if it has any.
     pub(crate) fn archive(&self, vfs: &dyn Vfs) -> Option<PathBuf> {
-        archive_beside(vfs, &self.dir, self.logs.iter().map(|log| log.file.path()))
+        archive_beside(vfs, &self.dir, self.wals.iter().map(|wal| wal.file.path()))
     }
 
     /// Explains how to supply the directory that `option` names.
@@ -89,46 +89,46 @@ impl ForeignStore {
 pub(crate) fn archive_beside<'a>(
     vfs: &dyn Vfs,
     dir: &'a Path,
-    logs: impl Iterator<Item = &'a Path>,
+    wals: impl Iterator<Item = &'a Path>,
 ) -> Option<PathBuf> {
-    let mut archives = logs.filter_map(Path::parent).chain([dir]).map(|dir| dir.join("archive"));
-    archives.find(|archive| loose_logs(vfs, archive).is_some())
+    let mut archives = wals.filter_map(Path::parent).chain([dir]).map(|dir| dir.join("archive"));
+    archives.find(|archive| loose_wals(vfs, archive).is_some())
 }
 
 /// Returns the WALs of another engine in `dir`, oldest first, if it has no other file of a store.
-pub(crate) fn loose_logs(vfs: &dyn Vfs, dir: &Path) -> Option<Vec<PathBuf>> {
-    let mut logs = Vec::new();
+pub(crate) fn loose_wals(vfs: &dyn Vfs, dir: &Path) -> Option<Vec<PathBuf>> {
+    let mut wals = Vec::new();
     for name in vfs.list(dir).ok()? {
         let is_of_store = name == filename::CURRENT || filename::parse(&name).number().is_some();
         match ForeignName::of(&name) {
-            ForeignName::Log(number) => logs.push((number, 0, dir.join(&name))),
-            ForeignName::Segment(number, index) => logs.push((number, index, dir.join(&name))),
+            ForeignName::Wal(number) => wals.push((number, 0, dir.join(&name))),
+            ForeignName::Segment(number, index) => wals.push((number, index, dir.join(&name))),
             ForeignName::Other if !is_of_store => {}
             _ => return None,
         }
     }
-    if logs.is_empty() || super::dialect_of(vfs, dir).is_none() {
+    if wals.is_empty() || super::dialect_of(vfs, dir).is_none() {
         return None;
     }
-    logs.sort();
-    Some(logs.into_iter().map(|(.., path)| path).collect())
+    wals.sort();
+    Some(wals.into_iter().map(|(.., path)| path).collect())
 }
 
 /// Returns the names and sizes of the WALs in `dir` from the number `first` on. Returns `None` if
 /// `dir` cannot be listed or is itself a store: old versions of RocksDB record the store's own
 /// directory as `wal_dir`, so a copy's option names the original.
-fn log_sizes(vfs: &dyn Vfs, dir: &Path, first: u64) -> Option<Vec<(String, Option<u64>)>> {
-    let mut logs = Vec::new();
+fn wal_sizes(vfs: &dyn Vfs, dir: &Path, first: u64) -> Option<Vec<(String, Option<u64>)>> {
+    let mut wals = Vec::new();
     for name in vfs.list(dir).ok()? {
         match ForeignName::of(&name) {
-            ForeignName::Log(number) | ForeignName::Segment(number, _) if number >= first => {
+            ForeignName::Wal(number) | ForeignName::Segment(number, _) if number >= first => {
                 let size = vfs.open(&dir.join(&name), Access::Read).and_then(|it| it.size());
-                logs.push((name, size.ok()));
+                wals.push((name, size.ok()));
             }
             ForeignName::Manifest => return None,
             _ if name == filename::CURRENT => return None,
             _ => {}
         }
     }
-    Some(logs)
+    Some(wals)
 }

@@ -12,12 +12,12 @@ const JOB: u8 = 3;
 const STORE: u8 = 4;
 const NEXT_FILE: u8 = 5;
 const LAST_SEQNO: u8 = 6;
-const LOG_ADDED: u8 = 7;
-const LOG_GROWN: u8 = 8;
-const LOG_ENDED: u8 = 9;
-const LOG_DROPPED: u8 = 10;
-const LOGS_DROPPED_UPTO: u8 = 11;
-const LOG_SYNCED: u8 = 12;
+const WAL_ADDED: u8 = 7;
+const WAL_GROWN: u8 = 8;
+const WAL_ENDED: u8 = 9;
+const WAL_DROPPED: u8 = 10;
+const WALS_DROPPED_UPTO: u8 = 11;
+const WAL_SYNCED: u8 = 12;
 const TABLE_ADDED: u8 = 13;
 const TABLE_REMOVED: u8 = 14;
 const LINEAGE: u8 = 15;
@@ -31,7 +31,7 @@ pub(super) const REQUIRED: [u8; 3] = [TIME, REASON, JOB];
 
 /// Whether an edit may have several fields with this tag.
 pub(super) fn may_repeat(tag: u8) -> bool {
-    matches!(tag, LOG_ADDED | LOG_GROWN | LOG_ENDED | LOG_DROPPED | TABLE_ADDED | TABLE_REMOVED)
+    matches!(tag, WAL_ADDED | WAL_GROWN | WAL_ENDED | WAL_DROPPED | TABLE_ADDED | TABLE_REMOVED)
 }
 
 /// Encodes the fields in tag order. Repeated fields keep the order of their list.
@@ -56,7 +56,7 @@ pub(super) fn encode(edit: &Edit) -> Vec<u8> {
         put_numbers(out, LAST_SEQNO, &[seqno.0]);
     }
 
-    encode_logs(out, edit);
+    encode_wals(out, edit);
     for (level, table) in &edit.tables_added {
         put_filled(out, TABLE_ADDED, |out| {
             out.push(level.0);
@@ -85,28 +85,28 @@ pub(super) fn encode(edit: &Edit) -> Vec<u8> {
     fields
 }
 
-fn encode_logs(out: &mut Vec<u8>, edit: &Edit) {
-    for log in &edit.logs_added {
-        put_filled(out, LOG_ADDED, |out| {
-            put_varint(out, log.number.0);
-            out.extend_from_slice(&log.id.0.to_le_bytes());
-            put_varint(out, log.size);
+fn encode_wals(out: &mut Vec<u8>, edit: &Edit) {
+    for wal in &edit.logs_added {
+        put_filled(out, WAL_ADDED, |out| {
+            put_varint(out, wal.number.0);
+            out.extend_from_slice(&wal.id.0.to_le_bytes());
+            put_varint(out, wal.size);
         });
     }
-    for (number, size) in &edit.logs_grown {
-        put_numbers(out, LOG_GROWN, &[number.0, *size]);
+    for (number, size) in &edit.wals_grown {
+        put_numbers(out, WAL_GROWN, &[number.0, *size]);
     }
-    for (number, end) in &edit.logs_ended {
-        put_numbers(out, LOG_ENDED, &[number.0, *end]);
+    for (number, end) in &edit.wals_ended {
+        put_numbers(out, WAL_ENDED, &[number.0, *end]);
     }
     for number in &edit.logs_dropped {
-        put_numbers(out, LOG_DROPPED, &[number.0]);
+        put_numbers(out, WAL_DROPPED, &[number.0]);
     }
-    if let Some(number) = edit.logs_dropped_upto {
-        put_numbers(out, LOGS_DROPPED_UPTO, &[number.0]);
+    if let Some(number) = edit.wals_dropped_upto {
+        put_numbers(out, WALS_DROPPED_UPTO, &[number.0]);
     }
-    if let Some((number, upto)) = edit.log_synced {
-        put_numbers(out, LOG_SYNCED, &[number.0, upto]);
+    if let Some((number, upto)) = edit.wal_synced {
+        put_numbers(out, WAL_SYNCED, &[number.0, upto]);
     }
 }
 
@@ -142,18 +142,18 @@ fn decode_numbers(edit: &mut Edit, tag: u8, cursor: &mut ByteReader<'_>) -> Opti
         JOB => edit.job = cursor.varint()?,
         NEXT_FILE => edit.next_file = Some(number(cursor)?),
         LAST_SEQNO => edit.last_seqno = Some(seqno(cursor)?),
-        LOG_ADDED => {
+        WAL_ADDED => {
             edit.logs_added.push(LogMeta {
                 number: number(cursor)?,
                 id: FileId(cursor.u64()?),
                 size: cursor.varint()?,
             });
         }
-        LOG_GROWN => edit.logs_grown.push((number(cursor)?, cursor.varint()?)),
-        LOG_ENDED => edit.logs_ended.push((number(cursor)?, cursor.varint()?)),
-        LOG_DROPPED => edit.logs_dropped.push(number(cursor)?),
-        LOGS_DROPPED_UPTO => edit.logs_dropped_upto = Some(number(cursor)?),
-        LOG_SYNCED => edit.log_synced = Some((number(cursor)?, cursor.varint()?)),
+        WAL_GROWN => edit.wals_grown.push((number(cursor)?, cursor.varint()?)),
+        WAL_ENDED => edit.wals_ended.push((number(cursor)?, cursor.varint()?)),
+        WAL_DROPPED => edit.logs_dropped.push(number(cursor)?),
+        WALS_DROPPED_UPTO => edit.wals_dropped_upto = Some(number(cursor)?),
+        WAL_SYNCED => edit.wal_synced = Some((number(cursor)?, cursor.varint()?)),
         TABLE_REMOVED => edit.tables_removed.push((level(cursor)?, number(cursor)?)),
         LINEAGE => {
             edit.lineage = Some(Lineage {

@@ -7,7 +7,7 @@
 use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
 use crate::types::{FileId, FileNumber, SeqNo};
 
-const DROPPED_LOGS: u8 = 129;
+const DROPPED_WALS: u8 = 129;
 const PAST_TREES: u8 = 130;
 const LAST_INGEST: u8 = 131;
 const UNFLUSHED_DELETES: u8 = 132;
@@ -16,7 +16,7 @@ const UNDO_POINTS: u8 = 133;
 /// The record of a dropped WAL, carried over from the removed manifests. It is kept because a
 /// change feed position may still refer to that WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DroppedLog {
+pub(crate) struct DroppedWal {
     pub(crate) number: FileNumber,
     pub(crate) id: FileId,
     /// The offset at which the WAL's valid frames end, if recovery recorded it.
@@ -25,32 +25,32 @@ pub(crate) struct DroppedLog {
     pub(crate) dropped_at: SeqNo,
 }
 
-impl DroppedLog {
+impl DroppedWal {
     /// Appends the list of dropped WALs to an encoded edit, as an optional field.
-    pub(crate) fn encode_all(logs: &[DroppedLog], edit: &mut Vec<u8>) {
-        put_filled(edit, DROPPED_LOGS, |out| {
-            for log in logs {
-                put_varint(out, log.number.0);
-                out.extend_from_slice(&log.id.0.to_le_bytes());
-                put_varint(out, log.end.unwrap_or(0));
-                put_varint(out, log.dropped_at.0);
+    pub(crate) fn encode_all(wals: &[DroppedWal], edit: &mut Vec<u8>) {
+        put_filled(edit, DROPPED_WALS, |out| {
+            for wal in wals {
+                put_varint(out, wal.number.0);
+                out.extend_from_slice(&wal.id.0.to_le_bytes());
+                put_varint(out, wal.end.unwrap_or(0));
+                put_varint(out, wal.dropped_at.0);
             }
         });
     }
 
     /// Returns the dropped WALs listed in an encoded edit, or `None` if the list is missing or
     /// malformed.
-    pub(crate) fn decode_all(edit: &[u8]) -> Option<Vec<DroppedLog>> {
-        let mut content = field(edit, DROPPED_LOGS)?;
-        let mut logs = Vec::new();
+    pub(crate) fn decode_all(edit: &[u8]) -> Option<Vec<DroppedWal>> {
+        let mut content = field(edit, DROPPED_WALS)?;
+        let mut wals = Vec::new();
         while !content.is_empty() {
             let number = FileNumber(content.varint()?);
             let id = FileId(content.u64()?);
             let end = content.varint()?;
             let dropped_at = SeqNo(content.varint()?);
-            logs.push(DroppedLog { number, id, end: (end > 0).then_some(end), dropped_at });
+            wals.push(DroppedWal { number, id, end: (end > 0).then_some(end), dropped_at });
         }
-        Some(logs)
+        Some(wals)
     }
 }
 
@@ -58,7 +58,7 @@ impl DroppedLog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IngestId {
     /// The WAL that was live at the time of the ingest.
-    pub(crate) log: FileNumber,
+    pub(crate) wal: FileNumber,
     pub(crate) seqno: SeqNo,
     /// The low bits of the id of the first ingested SSTable. They distinguish this ingest from
     /// another ingest with the same sequence number, for example in a restored copy of the store.
@@ -68,14 +68,14 @@ pub(crate) struct IngestId {
 impl IngestId {
     /// Appends this ingest id to an encoded edit, as an optional field.
     pub(crate) fn encode(self, edit: &mut Vec<u8>) {
-        put_numbers(edit, LAST_INGEST, &[self.log.0, self.seqno.0, self.checksum.into()]);
+        put_numbers(edit, LAST_INGEST, &[self.wal.0, self.seqno.0, self.checksum.into()]);
     }
 
     /// Returns the ingest id in an encoded edit, or `None` if the id is missing or malformed.
     pub(crate) fn decode(edit: &[u8]) -> Option<IngestId> {
         let mut content = field(edit, LAST_INGEST)?;
         Some(IngestId {
-            log: FileNumber(content.varint()?),
+            wal: FileNumber(content.varint()?),
             seqno: SeqNo(content.varint()?),
             checksum: content.varint()?.try_into().ok()?,
         })

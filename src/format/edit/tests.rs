@@ -44,11 +44,11 @@ fn full() -> Edit {
         next_file: Some(FileNumber(10)),
         last_seqno: Some(SeqNo::MAX),
         logs_added: vec![LogMeta { number: FileNumber(8), id: FileId(0x88), size: 65_536 }],
-        logs_grown: vec![(FileNumber(8), 131_072)],
-        logs_ended: vec![(FileNumber(6), 64), (FileNumber(5), 500)],
+        wals_grown: vec![(FileNumber(8), 131_072)],
+        wals_ended: vec![(FileNumber(6), 64), (FileNumber(5), 500)],
         logs_dropped: vec![FileNumber(5), FileNumber(4)],
-        logs_dropped_upto: Some(FileNumber(3)),
-        log_synced: Some((FileNumber(8), 900)),
+        wals_dropped_upto: Some(FileNumber(3)),
+        wal_synced: Some((FileNumber(8), 900)),
         tables_added: vec![(Level(1), table()), (Level(6), table())],
         tables_removed: vec![(Level(0), FileNumber(2))],
         lineage: Some(Lineage { previous: FileNumber(1), edits: 1000, rollovers: 2 }),
@@ -63,7 +63,7 @@ fn an_edit_has_these_bytes() {
         time_ms: 300,
         reason: Reason::Rotate,
         logs_added: vec![LogMeta { number: FileNumber(8), id: FileId(0x88), size: 65_536 }],
-        logs_ended: vec![(FileNumber(6), 64)],
+        wals_ended: vec![(FileNumber(6), 64)],
         tables_removed: vec![(Level(2), FileNumber(7))],
         ..Edit::default()
     };
@@ -142,7 +142,7 @@ fn pairs() -> impl Strategy<Value = Vec<(FileNumber, u64)>> {
 }
 
 prop_compose! {
-    fn logs()(
+    fn wals()(
         added in vec((numbers(), any::<u64>(), numbers()), 0..3),
         grown in pairs(), ended in pairs(), dropped in vec(numbers(), 0..3),
         upto in option::of(numbers()),
@@ -155,11 +155,11 @@ prop_compose! {
                     number: FileNumber(number), id: FileId(id), size,
                 })
                 .collect(),
-            logs_grown: grown,
-            logs_ended: ended,
+            wals_grown: grown,
+            wals_ended: ended,
             logs_dropped: dropped.into_iter().map(FileNumber).collect(),
-            logs_dropped_upto: upto.map(FileNumber),
-            log_synced: synced,
+            wals_dropped_upto: upto.map(FileNumber),
+            wal_synced: synced,
             ..Edit::default()
         }
     }
@@ -167,7 +167,7 @@ prop_compose! {
 
 prop_compose! {
     fn edits()(
-        logs in logs(),
+        wals in wals(),
         (time_ms, reason, job) in (numbers(), 0usize..9, numbers()),
         store in option::of((any::<u64>(), "\\PC{0,12}", any::<u16>())),
         next_file in option::of(numbers()),
@@ -201,7 +201,7 @@ prop_compose! {
                 flushes: a, compactions: b, flushed_bytes: c, compacted_bytes_in: a,
                 compacted_bytes_out: b, user_bytes: c,
             }),
-            ..logs
+            ..wals
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::types::{FileNumber, SeqNo};
 
 /// The decoded content of a WAL frame.
 #[derive(Clone, Copy, Debug)]
-pub enum LogRecord<'a> {
+pub enum WalRecord<'a> {
     /// A write batch and its number of operations.
     Batch(BatchPayload<'a>, u64),
     /// A sync mark.
@@ -26,13 +26,13 @@ pub enum LogRecord<'a> {
     Nonsense,
 }
 
-impl<'a> LogRecord<'a> {
+impl<'a> WalRecord<'a> {
     /// Decodes the payload of the intact frame at `offset`.
     pub(crate) fn decode(
         kind: FrameKind,
         offset: u64,
         payload: &'a [u8],
-    ) -> Result<LogRecord<'a>, String> {
+    ) -> Result<WalRecord<'a>, String> {
         match kind {
             FrameKind::Batch => {
                 let decoded = BatchPayload::decode(payload)?;
@@ -40,32 +40,32 @@ impl<'a> LogRecord<'a> {
                 if decoded.first.0 + count > SeqNo::MAX.0 {
                     return Err("the batch's sequence numbers exceed the maximum".to_owned());
                 }
-                Ok(LogRecord::Batch(decoded, count))
+                Ok(WalRecord::Batch(decoded, count))
             }
-            FrameKind::Mark => MarkPayload::decode(payload).map(LogRecord::Mark),
+            FrameKind::Mark => MarkPayload::decode(payload).map(WalRecord::Mark),
             FrameKind::Close => {
                 let close = ClosePayload::decode(payload)?;
-                let second = close.log_end.checked_add(frame_size(payload.len()) as u64);
-                if close.log_end != offset && second != Some(offset) {
+                let second = close.wal_end.checked_add(frame_size(payload.len()) as u64);
+                if close.wal_end != offset && second != Some(offset) {
                     return Err(format!(
                         "the close frame records a wrong WAL end offset, {:#x}",
-                        close.log_end
+                        close.wal_end
                     ));
                 }
-                Ok(LogRecord::Close(close))
+                Ok(WalRecord::Close(close))
             }
             FrameKind::End => {
                 let end = EndPayload::decode(payload)?;
-                if end.log_end != offset {
+                if end.wal_end != offset {
                     return Err(format!(
                         "the end frame records a wrong WAL end offset, {:#x}",
-                        end.log_end
+                        end.wal_end
                     ));
                 }
-                Ok(LogRecord::End(end))
+                Ok(WalRecord::End(end))
             }
-            FrameKind::Gap => GapPayload::decode(payload).map(LogRecord::Gap),
-            FrameKind::Time => TimePayload::decode(payload).map(LogRecord::Time),
+            FrameKind::Gap => GapPayload::decode(payload).map(WalRecord::Gap),
+            FrameKind::Time => TimePayload::decode(payload).map(WalRecord::Time),
             FrameKind::Edit => Err("a manifest edit does not belong in a WAL".to_owned()),
         }
     }
@@ -74,8 +74,8 @@ impl<'a> LogRecord<'a> {
     /// the manifest was synced.
     pub(crate) fn manifest_promise(&self) -> Option<(FileNumber, u64)> {
         match self {
-            LogRecord::Mark(mark) => Some((mark.manifest, mark.manifest_synced)),
-            LogRecord::Close(close) => Some((close.manifest, close.manifest_synced)),
+            WalRecord::Mark(mark) => Some((mark.manifest, mark.manifest_synced)),
+            WalRecord::Close(close) => Some((close.manifest, close.manifest_synced)),
             _ => None,
         }
     }
@@ -83,7 +83,7 @@ impl<'a> LogRecord<'a> {
     /// The operations of a batch with their sequence numbers, up to the first corrupt operation.
     pub fn ops(&self) -> impl Iterator<Item = (SeqNo, Op<'a>)> + use<'a> {
         let (first, encoded): (SeqNo, &'a [u8]) = match self {
-            LogRecord::Batch(payload, _) => (payload.first, payload.batch),
+            WalRecord::Batch(payload, _) => (payload.first, payload.batch),
             _ => (SeqNo::ZERO, &[]),
         };
         let ops = batch::Decoder::new(encoded).into_iter().flatten().map_while(|op| op.ok());

@@ -66,7 +66,7 @@ impl MarkPayload {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClosePayload {
     /// The end of the WAL: the offset of the first of the two close frames.
-    pub log_end: u64,
+    pub wal_end: u64,
     /// The current manifest.
     pub manifest: FileNumber,
     /// The manifest was synced up to this offset.
@@ -77,7 +77,7 @@ impl ClosePayload {
     /// Encodes the payload.
     #[must_use]
     pub fn encode(&self) -> [u8; 24] {
-        join([self.log_end, self.manifest.0, self.manifest_synced])
+        join([self.wal_end, self.manifest.0, self.manifest_synced])
     }
 
     /// Decodes the payload.
@@ -85,8 +85,8 @@ impl ClosePayload {
     /// # Errors
     /// The payload has the wrong size.
     pub fn decode(payload: &[u8]) -> Result<ClosePayload, String> {
-        let [log_end, manifest, manifest_synced] = split("close", payload)?;
-        Ok(ClosePayload { log_end, manifest: FileNumber(manifest), manifest_synced })
+        let [wal_end, manifest, manifest_synced] = split("close", payload)?;
+        Ok(ClosePayload { wal_end, manifest: FileNumber(manifest), manifest_synced })
     }
 }
 
@@ -94,14 +94,14 @@ impl ClosePayload {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndPayload {
     /// The end of the WAL: the offset of this frame.
-    pub log_end: u64,
+    pub wal_end: u64,
 }
 
 impl EndPayload {
     /// Encodes the payload.
     #[must_use]
     pub fn encode(&self) -> [u8; 8] {
-        join([self.log_end])
+        join([self.wal_end])
     }
 
     /// Decodes the payload.
@@ -109,8 +109,8 @@ impl EndPayload {
     /// # Errors
     /// The payload has the wrong size.
     pub fn decode(payload: &[u8]) -> Result<EndPayload, String> {
-        let [log_end] = split("end", payload)?;
-        Ok(EndPayload { log_end })
+        let [wal_end] = split("end", payload)?;
+        Ok(EndPayload { wal_end })
     }
 }
 

@@ -179,7 +179,7 @@ fn fills_are_never_frames() {
 
 /// An intact frame is reported as corrupt at another offset, or in a file with another id.
 #[test]
-fn misplaced_and_foreign_frames_are_damage() {
+fn misplaced_and_foreign_frames_are_corruption() {
     let bytes = frame(b"somewhere else");
     for (id, offset) in [(ID, 65), (ID, 0), (ID, 64 + 4096), (ID, 1 << 40), (FileId(9), 64)] {
         let found = decode(&bytes, id, offset);
@@ -218,8 +218,8 @@ fn hostile_headers_are_refused() {
 #[test]
 fn payloads_round_trip() {
     let mark = MarkPayload { manifest: FileNumber(5), manifest_synced: 300 };
-    let close = ClosePayload { log_end: 900, manifest: FileNumber(5), manifest_synced: u64::MAX };
-    let end = EndPayload { log_end: 70 };
+    let close = ClosePayload { wal_end: 900, manifest: FileNumber(5), manifest_synced: u64::MAX };
+    let end = EndPayload { wal_end: 70 };
     let gap = GapPayload { offset: 1, size: 2 };
     assert_eq!(MarkPayload::decode(&mark.encode()), Ok(mark));
     assert_eq!(ClosePayload::decode(&close.encode()), Ok(close));

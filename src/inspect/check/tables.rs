@@ -148,7 +148,7 @@ pub(in crate::inspect) fn verify<E>(
     });
     let totals = match read {
         Err(Halt::File(Error::NotOurs { detail, .. })) => {
-            emit(TableEvent::Found(table.finding(Code::FooterDamaged, detail)))?;
+            emit(TableEvent::Found(table.finding(Code::FooterCorrupt, detail)))?;
             TableTotals::default()
         }
         read => read?,
@@ -177,7 +177,7 @@ fn contradictions(
     store: Option<StoreId>,
     totals: &TableTotals,
 ) -> Vec<Finding> {
-    if report.damage.is_some() {
+    if report.corruption.is_some() {
         return Vec::new();
     }
     let Some(footer) = report.footer else { return Vec::new() };
@@ -196,7 +196,7 @@ fn contradictions(
     differs("properties block", format_handle(footer.properties), format_handle(meta.properties));
     differs("index block", format_handle(footer.index), format_handle(meta.index));
 
-    if totals.damaged == 0
+    if totals.corrupt == 0
         && let Some((first, last)) = &totals.bounds
     {
         let (key_bytes, value_bytes) = totals.raw_bytes;

@@ -35,7 +35,7 @@ impl RemovalSearch {
         // Other dead versions may never have been live, and their numbers may have been reused.
         let was_live = matches!(
             version.dead,
-            None | Some(DeadReason::OldLog | DeadReason::Flushed | DeadReason::NoManifest)
+            None | Some(DeadReason::OldWal | DeadReason::Flushed | DeadReason::NoManifest)
         );
         if !was_live {
             return None;

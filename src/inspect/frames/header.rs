@@ -31,13 +31,13 @@ pub(in crate::inspect) fn read_header(
     let path = file.path().to_owned();
     let size = file.size()?;
 
-    let (header, damage) = match Header::decode(bytes, kind) {
+    let (header, corruption) = match Header::decode(bytes, kind) {
         Ok(header) => (Some(header), None),
         Err(_) if lookalike(file)?.is_some() => return Err(wrong_kind(file, kind.name())?),
         Err(HeaderError::Newer(version)) => {
             return Err(Error::Unsupported { path, what: format!("format version {version}") });
         }
-        Err(HeaderError::Damaged(detail)) => {
+        Err(HeaderError::Corrupt(detail)) => {
             let decode = |bytes: &[u8]| Header::decode(bytes, kind).ok();
             let corrected = with_a_bit_flipped(bytes, Header::has_valid_checksum, decode);
             (corrected.map(|(header, _)| header), Some(detail))
@@ -61,12 +61,12 @@ pub(in crate::inspect) fn read_header(
         (None, None) => guess_id(file, kind)?,
     };
 
-    let damage = damage.map(|what| {
-        let code = of_kind(kind, Code::LogHeader, Code::ManifestHeader);
+    let corruption = corruption.map(|what| {
+        let code = of_kind(kind, Code::WalHeader, Code::ManifestHeader);
         Finding::new(code, &path, what).at(0, size.min(HEADER_SIZE as u64))
     });
-    let damage = damage.or_else(|| check_expectation(file, kind, header, size, expect));
-    Ok(FileHeader { path, kind, size, header, damage, id })
+    let corruption = corruption.or_else(|| check_expectation(file, kind, header, size, expect));
+    Ok(FileHeader { path, kind, size, header, corruption, id })
 }
 
 fn check_expectation(
@@ -79,10 +79,10 @@ fn check_expectation(
     if let Some(what) =
         header.and_then(|header| identity::header_mismatch(&header, None, expect.id, None))
     {
-        let code = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
+        let code = of_kind(kind, Code::WalStranger, Code::ManifestStranger);
         return Some(Finding::new(code, file.path(), what).at(0, HEADER_SIZE as u64));
     }
-    let code = of_kind(kind, Code::LogCut, Code::ManifestCut);
+    let code = of_kind(kind, Code::WalCut, Code::ManifestCut);
     let what = identity::too_short(size, expect.size)?;
     Some(Finding::new(code, file.path(), what).at(size, 0))
 }

@@ -11,7 +11,7 @@ use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::inspect::region::{
     Purpose, Region, RegionVisitor, RegionWriter, preview, region_holding,
 };
-use crate::inspect::wal::LogRecord;
+use crate::inspect::wal::WalRecord;
 use crate::inspect::{manifest, utc};
 use crate::record::{ScanItem, Scanner};
 use crate::vfs::File;
@@ -98,7 +98,7 @@ fn regions<E: From<Error>>(
             frame_regions(RegionWriter::begin(part, offset, visit), kind, frame)
         }
         RawPart::Hole(hole) => {
-            let purpose = if hole.is_damage() { Purpose::Unexplained } else { Purpose::Torn };
+            let purpose = if hole.is_corruption() { Purpose::Unexplained } else { Purpose::Torn };
             let mut hole_region = RegionWriter::begin("hole", offset, visit);
             hole_region.put(size, purpose, hole.class.to_string(), hole.finding.detail())
         }
@@ -117,9 +117,9 @@ fn header_regions<E: From<Error>>(
 ) -> Result<(), E> {
     let mut regions = RegionWriter::begin("header", 0, visit);
     let Some(header) = &report.header else {
-        let damage = report.damage.as_ref().map_or("", |found| &found.what);
+        let corruption = report.corruption.as_ref().map_or("", |found| &found.what);
         let size = report.size.min(HEADER_SIZE as u64);
-        return regions.put(size, Purpose::Unexplained, "header", damage);
+        return regions.put(size, Purpose::Unexplained, "header", corruption);
     };
 
     let mut bytes = [0; HEADER_SIZE];
@@ -164,7 +164,7 @@ fn frame_regions<E>(
 
     let size = payload.len() as u64;
     match file {
-        FileKind::Wal => match LogRecord::decode(kind, offset, payload) {
+        FileKind::Wal => match WalRecord::decode(kind, offset, payload) {
             Ok(decoded) => record(&mut regions, &decoded)?,
             Err(why) => regions.put(size, Purpose::Unexplained, "unreadable", why)?,
         },
@@ -179,33 +179,33 @@ fn frame_regions<E>(
 }
 
 /// Emits the regions of a WAL frame's payload.
-fn record<E>(regions: &mut RegionWriter<'_, E>, record: &LogRecord<'_>) -> Result<(), E> {
+fn record<E>(regions: &mut RegionWriter<'_, E>, record: &WalRecord<'_>) -> Result<(), E> {
     let offset = |offset: u64| format!("{offset:#x}");
     match record {
-        LogRecord::Batch(payload, count) => {
+        WalRecord::Batch(payload, count) => {
             regions.field(8, "first seqno", payload.first)?;
             regions.field(1, "batch version", payload.batch[0])?;
             regions.field(4, "operations", count)?;
         }
-        LogRecord::Mark(mark) => {
+        WalRecord::Mark(mark) => {
             regions.field(8, "manifest", mark.manifest)?;
             regions.field(8, "manifest synced up to", offset(mark.manifest_synced))?;
         }
-        LogRecord::Close(close) => {
-            regions.field(8, "log end", offset(close.log_end))?;
+        WalRecord::Close(close) => {
+            regions.field(8, "log end", offset(close.wal_end))?;
             regions.field(8, "manifest", close.manifest)?;
             regions.field(8, "manifest synced up to", offset(close.manifest_synced))?;
         }
-        LogRecord::End(end) => regions.field(8, "log end", offset(end.log_end))?,
-        LogRecord::Gap(gap) => {
+        WalRecord::End(end) => regions.field(8, "log end", offset(end.wal_end))?,
+        WalRecord::Gap(gap) => {
             regions.field(8, "offset in the corrupt WAL", offset(gap.offset))?;
             regions.field(8, "bytes left out", gap.size)?;
         }
-        LogRecord::Time(time) => {
+        WalRecord::Time(time) => {
             regions.field(8, "next seqno", time.first)?;
             regions.field(8, "time", crate::types::utc(time.time_ms))?;
         }
-        LogRecord::Nonsense => {}
+        WalRecord::Nonsense => {}
     }
 
     for (seqno, op) in record.ops() {

@@ -6,14 +6,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::logs::LogPart;
 use super::survey::SurveyedTable;
+use super::wals::WalPart;
 use super::{BuildPlan, MergeUnit, Repaired};
-use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::edit::{Edit, LogMeta, Reason, StoreInfo};
-use crate::format::filename;
 use crate::format::frame::{self, ClosePayload, FrameKind, MarkPayload, frame_size};
 use crate::format::header::{FileKind, HEADER_SIZE, Header};
 use crate::format::key::{self, InternalKey, Trailer};
@@ -21,23 +19,23 @@ use crate::format::keyspace::STORE_ORDER;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::state::State;
 use crate::format::table::{COMPARATOR, Origin, TableMeta};
-use crate::format::{BASE_VERSION, BottomCompression, ZSTD_VERSION};
+use crate::format::{BASE_VERSION, BottomCompression, ZSTD_VERSION, filename};
 use crate::inspect::inventory::StoreTable;
 use crate::inspect::open_files::FileOpener;
 use crate::inspect::table::doctor::copy_checked;
 use crate::inspect::versions::{DeadReason, KeyVersion, Versions};
 use crate::record::cleanup::clean_up_failed;
-use crate::record::none_if_damaged;
+use crate::record::none_if_corrupt;
 use crate::runtime::Runtime;
 use crate::table::{TableOrigin, TableWriter, WriterOptions, read_footer};
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::{Access, Fill, Vfs};
-use crate::{Settings, claim_dir};
+use crate::{KeyInterval, Settings, claim_dir};
 
 /// The size at which a merge starts a new output SSTable.
 const TABLE_SIZE: u64 = 64 << 20;
 
-const LOG_SIZE: u64 = 4096;
+const WAL_SIZE: u64 = 4096;
 
 /// Gives a key a value, or deletes it, on top of the saved data. Keys must come in order.
 pub(super) type AmendmentWriter<'w> =
@@ -102,7 +100,7 @@ fn write_store<E: From<Error>>(
             build.merge(unit)?;
         }
     }
-    let mut last_seqno = build.replay_logs(plan)?.max(plan.in_tables);
+    let mut last_seqno = build.replay_wals(plan)?.max(plan.in_tables);
     let next = last_seqno.plus(1);
     if build.amend(next, amend)? {
         last_seqno = next;
@@ -144,7 +142,7 @@ fn preview<E: From<Error>>(
             build.merge(unit)?;
         }
     }
-    build.replay_logs(plan)?;
+    build.replay_wals(plan)?;
 
     tables.extend(build.open_tables()?);
     amend(tables, &mut |_, _| Ok(()))?;
@@ -154,7 +152,7 @@ fn preview<E: From<Error>>(
 /// Gives the new store the saved settings, unless they are corrupt.
 fn copy_settings(plan: &BuildPlan, vfs: &dyn Vfs, out: &Path) -> Result<()> {
     let Some(view) = plan.view.as_ref().filter(|view| view.has_settings()) else { return Ok(()) };
-    match none_if_damaged(Settings::read(vfs, &view.dir))? {
+    match none_if_corrupt(Settings::read(vfs, &view.dir))? {
         Some(settings) => settings.write(vfs, out),
         None => Ok(()),
     }
@@ -247,13 +245,13 @@ impl<'b> StoreBuilder<'b> {
     }
 
     /// Writes the WALs' records to L0 SSTables, and returns the last sequence number.
-    fn replay_logs(&mut self, plan: &BuildPlan) -> Result<SeqNo> {
-        let logs = plan.logs.iter().map(|part| part.log.clone()).collect();
+    fn replay_wals(&mut self, plan: &BuildPlan) -> Result<SeqNo> {
+        let wals = plan.wals.iter().map(|part| part.wal.clone()).collect();
         let mut last = SeqNo::ZERO;
-        let mut versions = Versions::of_logs(logs, Vec::new(), KeyInterval::default())?;
+        let mut versions = Versions::of_wals(wals, Vec::new(), KeyInterval::default())?;
         self.write_run(&mut versions, Level(0), Vec::new(), Vec::new(), &mut |version| {
-            let is_in = |part: &&LogPart| part.log.file.path() == version.place.path;
-            let part = plan.logs.iter().find(is_in);
+            let is_in = |part: &&WalPart| part.wal.file.path() == version.place.path;
+            let part = plan.wals.iter().find(is_in);
             let is_kept = part
                 .is_some_and(|part| part.should_replay(version.seqno, plan.in_tables))
                 && version.dead != Some(DeadReason::BehindEnd);
@@ -381,9 +379,9 @@ impl<'b> StoreBuilder<'b> {
 
     /// Writes a WAL, a complete manifest, and CURRENT.
     fn commit(&mut self, plan: &BuildPlan, last_seqno: SeqNo) -> Result<Edit> {
-        let log = self.new_number();
+        let wal = self.new_number();
         let manifest = self.new_number();
-        let meta = LogMeta { number: log, id: self.new_id(), size: LOG_SIZE };
+        let meta = LogMeta { number: wal, id: self.new_id(), size: WAL_SIZE };
         let order = if plan.predates_keyspaces { COMPARATOR } else { STORE_ORDER };
         let edit = Edit {
             time_ms: self.runtime.now_ms(),
@@ -409,8 +407,8 @@ impl<'b> StoreBuilder<'b> {
         let mut bytes = self.header(FileKind::Manifest, id, manifest);
         frame::encode(&mut bytes, id, HEADER_SIZE as u64, FrameKind::Edit, 0, &[&edit.encode()]);
         self.write(&path, &bytes, 0)?;
-        let log_bytes = self.log(meta, manifest, bytes.len() as u64);
-        self.write(&self.out.join(filename::log(log)), &log_bytes, LOG_SIZE)?;
+        let wal_bytes = self.wal(meta, manifest, bytes.len() as u64);
+        self.write(&self.out.join(filename::log(wal)), &wal_bytes, WAL_SIZE)?;
         self.vfs.sync_dir(self.out)?;
 
         let temp = self.out.join(filename::CURRENT_TEMP);
@@ -431,13 +429,13 @@ impl<'b> StoreBuilder<'b> {
 
     /// Returns the bytes of a closed WAL: the header, a frame that records the manifest as fsynced,
     /// and two close frames.
-    fn log(&self, meta: LogMeta, manifest: FileNumber, manifest_synced: u64) -> Vec<u8> {
+    fn wal(&self, meta: LogMeta, manifest: FileNumber, manifest_synced: u64) -> Vec<u8> {
         let mut bytes = self.header(FileKind::Wal, meta.id, meta.number);
         let mark = MarkPayload { manifest, manifest_synced }.encode();
         frame::encode(&mut bytes, meta.id, HEADER_SIZE as u64, FrameKind::Mark, 0, &[&mark]);
-        let log_end = bytes.len() as u64;
-        let close = ClosePayload { log_end, manifest, manifest_synced }.encode();
-        debug_assert!(bytes.len() + 2 * frame_size(close.len()) <= LOG_SIZE as usize);
+        let wal_end = bytes.len() as u64;
+        let close = ClosePayload { wal_end, manifest, manifest_synced }.encode();
+        debug_assert!(bytes.len() + 2 * frame_size(close.len()) <= WAL_SIZE as usize);
         for _ in 0..2 {
             let at = bytes.len() as u64;
             frame::encode(&mut bytes, meta.id, at, FrameKind::Close, 0, &[&close]);

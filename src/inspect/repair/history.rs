@@ -32,14 +32,14 @@ pub(super) struct EditHistory {
     pub(super) has_lost_compaction: bool,
     /// All operations up to this sequence number are in SSTables.
     pub(super) last_seqno: SeqNo,
-    /// WALs up to this number are not needed, unless they are in `logs_kept`.
-    pub(super) logs_dropped_upto: FileNumber,
+    /// WALs up to this number are not needed, unless they are in `wals_kept`.
+    pub(super) wals_dropped_upto: FileNumber,
     logs_dropped: BTreeSet<FileNumber>,
     /// The WALs that were live after the last readable edit. An empty WAL can be dropped before an
-    /// older one, and the next manifest's first edit then lists a live WAL below its `logs_dropped_upto`.
-    logs_kept: BTreeSet<FileNumber>,
+    /// older one, and the next manifest's first edit then lists a live WAL below its `wals_dropped_upto`.
+    wals_kept: BTreeSet<FileNumber>,
     /// The end offsets of WALs, as determined by recovery.
-    pub(super) log_ends: BTreeMap<FileNumber, u64>,
+    pub(super) wal_ends: BTreeMap<FileNumber, u64>,
     pub(super) counters: Counters,
 }
 
@@ -50,7 +50,7 @@ impl EditHistory {
         vfs: &dyn Vfs,
         dir: &Path,
         names: &[String],
-        logs: &[WalEvidence],
+        wals: &[WalEvidence],
     ) -> Result<EditHistory> {
         let mut history = EditHistory::default();
         let numbers = manifest_numbers(names).into_iter();
@@ -59,10 +59,10 @@ impl EditHistory {
             let file = vfs.open(path, Access::Read).ok()?;
             record::read_header(&*file, FileKind::Manifest).ok().map(|header| header.store)
         });
-        if let Some(log) = logs.last()
-            && logs.iter().all(|log| Some(log.store) != history.store)
+        if let Some(wal) = wals.last()
+            && wals.iter().all(|wal| Some(wal.store) != history.store)
         {
-            history.store = Some(log.store);
+            history.store = Some(wal.store);
         }
         for path in &paths {
             history.manifest(vfs, path)?;
@@ -71,9 +71,9 @@ impl EditHistory {
     }
 
     /// Whether all operations in this WAL have been flushed.
-    pub(super) fn is_dropped(&self, log: FileNumber) -> bool {
-        log <= self.logs_dropped_upto && !self.logs_kept.contains(&log)
-            || self.logs_dropped.contains(&log)
+    pub(super) fn is_dropped(&self, wal: FileNumber) -> bool {
+        wal <= self.wals_dropped_upto && !self.wals_kept.contains(&wal)
+            || self.logs_dropped.contains(&wal)
     }
 
     fn manifest(&mut self, vfs: &dyn Vfs, path: &Path) -> Result<()> {
@@ -95,7 +95,7 @@ impl EditHistory {
 
         match read {
             Ok(_) if !is_from_other_store => {
-                self.log_ends.extend(edits.iter().flat_map(|edit| edit.logs_ended.iter().copied()));
+                self.wal_ends.extend(edits.iter().flat_map(|edit| edit.wals_ended.iter().copied()));
                 if edits.len() > 1 {
                     edits.pop();
                 }
@@ -114,7 +114,7 @@ impl EditHistory {
         if edit.store.is_some() {
             self.store = self.store.or(edit.store.as_ref().map(|store| store.id));
             self.alive.clear();
-            self.logs_kept.clear();
+            self.wals_kept.clear();
         }
 
         for (_, number) in &edit.tables_removed {
@@ -131,10 +131,10 @@ impl EditHistory {
 
         self.last_seqno = self.last_seqno.max(edit.last_seqno.unwrap_or_default());
         self.logs_dropped.extend(&edit.logs_dropped);
-        let upto = edit.logs_dropped_upto.unwrap_or_default();
-        self.logs_dropped_upto = self.logs_dropped_upto.max(upto);
-        self.logs_kept.retain(|log| *log > upto);
-        self.logs_kept.extend(edit.logs_added.iter().map(|log| log.number));
+        let upto = edit.wals_dropped_upto.unwrap_or_default();
+        self.wals_dropped_upto = self.wals_dropped_upto.max(upto);
+        self.wals_kept.retain(|wal| *wal > upto);
+        self.wals_kept.extend(edit.logs_added.iter().map(|wal| wal.number));
         self.counters = edit.counters.unwrap_or(self.counters);
     }
 }

@@ -7,14 +7,13 @@ use std::sync::Arc;
 
 use super::history::EditHistory;
 use super::lenient::LenientVfs;
-use super::logs::LogPart;
 use super::survey::TableGroup;
+use super::wals::WalPart;
 use super::{BuildPlan, Loss};
 use crate::error::Result;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
-use crate::format::table::COMPARATOR;
-use crate::format::table::{Origin, Properties};
+use crate::format::table::{COMPARATOR, Origin, Properties};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::inventory::{StoreTable, StoreView};
 use crate::inspect::live_files::{self, WalEvidence, number_of};
@@ -29,7 +28,7 @@ pub(super) struct RepairInventory {
     /// The store's files. If the view has a manifest state, its list of SSTables and their levels
     /// is trusted.
     pub(super) view: StoreView,
-    pub(super) logs: Vec<LogPart>,
+    pub(super) wals: Vec<WalPart>,
     /// Files of the store that are not used.
     pub(super) strays: Vec<PathBuf>,
     /// The ingests and flushes of which an SSTable still has a temporary name.
@@ -52,7 +51,7 @@ impl RepairInventory {
         let loss = |found: &Finding| {
             let what = match found.code {
                 Code::TableMissing => "the SSTable is missing",
-                Code::LogMissing => "the WAL is missing; its contents are unknown",
+                Code::WalMissing => "the WAL is missing; its contents are unknown",
                 _ => return None,
             };
             let state = self.view.state.as_ref();
@@ -82,7 +81,7 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
         }
     }
     let by_name = live_files::by_name(vfs, dir)?;
-    let history = EditHistory::read(vfs, dir, &names, &WalEvidence::all(vfs, &by_name.logs))?;
+    let history = EditHistory::read(vfs, dir, &names, &WalEvidence::all(vfs, &by_name.wals))?;
     let (mut view, mut missing) = StoreView::open(vfs, dir, names, live)?;
 
     let has_manifest = view.state.is_some();
@@ -121,7 +120,7 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     let above = filename::number_above(&view.names).0;
     let mut inventory = RepairInventory {
         store: state.and_then(|state| state.store.as_ref()).map(|it| it.id).or(history.store),
-        logs: Vec::new(),
+        wals: Vec::new(),
         strays: Vec::new(),
         unfinished,
         build_plan: BuildPlan {
@@ -137,7 +136,7 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
         view,
     };
 
-    inventory.select_logs();
+    inventory.select_wals();
     if !has_manifest {
         inventory.report_missing_tables(vfs)?;
     }
@@ -159,8 +158,8 @@ fn stale_manifest_reason(
     view: &StoreView,
     is_replaced: bool,
 ) -> Result<Option<String>> {
-    if let Some(log) = view.unnamed_logs(vfs)?.first() {
-        let number = number_of(log.path());
+    if let Some(wal) = view.unnamed_wals(vfs)?.first() {
+        let number = number_of(wal.path());
         return Ok(Some(format!(
             "WAL {number} holds records of this store, but no manifest edit references it"
         )));
@@ -217,21 +216,21 @@ fn unreferenced_table_loss(path: &Path, properties: Option<Properties>) -> Optio
 impl RepairInventory {
     /// Selects the WALs to replay. Without a trusted manifest, a WAL is replayed if it belongs to
     /// this store and no edit dropped it.
-    fn select_logs(&mut self) {
-        for mut log in std::mem::take(&mut self.view.logs) {
+    fn select_wals(&mut self) {
+        for mut wal in std::mem::take(&mut self.view.wals) {
             if !self.has_state() {
-                let header = record::read_header(&*log.file, FileKind::Wal).ok();
+                let header = record::read_header(&*wal.file, FileKind::Wal).ok();
                 self.store = self.store.or(header.map(|header| header.store));
                 let is_from_other_store =
                     header.is_some_and(|header| Some(header.store) != self.store);
-                if is_from_other_store || self.history.is_dropped(log.number) {
-                    self.strays.push(log.file.path().to_owned());
+                if is_from_other_store || self.history.is_dropped(wal.number) {
+                    self.strays.push(wal.file.path().to_owned());
                     continue;
                 }
-                log.expect.end = self.history.log_ends.get(&log.number).copied();
+                wal.expect.end = self.history.wal_ends.get(&wal.number).copied();
             }
-            self.logs.push(LogPart {
-                log,
+            self.wals.push(WalPart {
+                wal,
                 upto: None,
                 is_contradicted: false,
                 follows_torn_wal: false,

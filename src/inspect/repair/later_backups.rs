@@ -57,15 +57,15 @@ impl RepairPlan {
         if is_known {
             return;
         }
-        let Some(log) = view.logs.last() else { return };
+        let Some(wal) = view.wals.last() else { return };
 
-        let path = log.file.path();
+        let path = wal.file.path();
         let what = format!(
             "it ends with seqno {last_seqno}, but the backup {} continues to seqno {}",
             backup.dir.display(),
             last_write(backup)
         );
-        self.findings.push(Finding::new(Code::LogsGap, path, what));
+        self.findings.push(Finding::new(Code::WalsGap, path, what));
         let loss = Loss::new(path, "the end of the WAL");
         self.losses.push(Loss { seqnos: (Some(last_seqno), None), ..loss });
     }

@@ -58,8 +58,8 @@ impl RepairPlan {
                 ..it.table.clone()
             })
         });
-        let logs = self.build_plan.logs.iter().map(|part| part.log.clone());
-        StoreView { tables: tables.collect(), logs: logs.collect(), ..view }
+        let wals = self.build_plan.wals.iter().map(|part| part.wal.clone());
+        StoreView { tables: tables.collect(), wals: wals.collect(), ..view }
     }
 
     /// Returns the key ranges of the lost SSTables and blocks, where known, sorted by their first
@@ -88,7 +88,7 @@ impl RepairPlan {
             let filter = filters.entry(meta.number).or_insert_with(|| {
                 // Trust the Bloom filter only if the SSTable's corruption is limited to data
                 // blocks.
-                let is_worse = |it: &Finding| it.path == loss.path && it.code != Code::BlockDamaged;
+                let is_worse = |it: &Finding| it.path == loss.path && it.code != Code::BlockCorrupt;
                 let table = files.iter().find(|table| table.number == meta.number)?;
                 let filter = filter_of(&*table.file, meta.id)?;
                 (!self.findings.iter().any(is_worse)).then(|| Arc::new(filter))

@@ -43,7 +43,7 @@ pub(super) struct Survey {
 /// again with the corrections applied.
 pub(super) fn survey(table: &StoreTable) -> Result<Survey> {
     let survey = read(table)?;
-    if survey.findings.iter().any(Finding::is_damage)
+    if survey.findings.iter().any(Finding::is_corruption)
         && let Some(mended) = patched(table)?
     {
         let Survey { found, losses, .. } = read(&mended)?;
@@ -81,7 +81,7 @@ fn read(table: &StoreTable) -> Result<Survey> {
     });
     let VerifiedTable { footer, properties, totals } =
         read.map_err(|(Halt::File(error) | Halt::Visitor(error))| error)?;
-    let is_intact = !survey.findings.iter().any(Finding::is_damage);
+    let is_intact = !survey.findings.iter().any(Finding::is_corruption);
 
     let number = table.number;
     let size = table.file.size()?;

@@ -6,9 +6,9 @@
 //! the store had at some time, plus the contents of the memtables at that time.
 
 use super::gaps::{TreeHistory, fingerprint};
-use super::logs::TrustedLogs;
 use super::proof::TableSet;
 use super::reader::{KeyReader, SeenVersion};
+use super::wals::TrustedWals;
 use super::{RewindItem, RewindVisitor};
 use crate::KeyInterval;
 use crate::error::{Error, Result};
@@ -35,7 +35,7 @@ pub(super) struct OwnFiles<'a> {
     pub(super) tables: &'a TableSet,
     /// The earlier states of the LSM tree.
     pub(super) trees: &'a TreeHistory,
-    pub(super) logs: &'a TrustedLogs,
+    pub(super) wals: &'a TrustedWals,
     /// The write times of the operations.
     pub(super) timeline: &'a Timeline,
 }
@@ -89,7 +89,7 @@ pub(super) fn locate(
     let times = view.state.as_ref().and_then(|state| state.timeline.period_of(copy.upto));
     let times = times.zip(own.timeline.period_of(copy.upto));
     let is_apart = times.is_some_and(|(a, b)| a.to_ms < b.from_ms || b.to_ms < a.from_ms);
-    if is_apart || copy.upto > own.logs.last {
+    if is_apart || copy.upto > own.wals.last {
         return Ok(CopyRelation::Refuted);
     }
 
@@ -138,7 +138,7 @@ fn compare_operations(
     tables: Vec<StoreTable>,
     first: SeqNo,
     last: SeqNo,
-    OwnFiles { tables: store, logs, .. }: OwnFiles<'_>,
+    OwnFiles { tables: store, wals, .. }: OwnFiles<'_>,
 ) -> Result<Option<bool>> {
     let metas = || tables.iter().filter_map(|table| table.meta.as_ref());
     let from = metas().map(|it| it.smallest.user.clone()).min();
@@ -149,7 +149,7 @@ fn compare_operations(
         table.meta.as_ref().is_some_and(|meta| meta.min_seqno <= last && first <= meta.max_seqno)
     });
     let sets = [tables, own].map(|tables| Versions::of_tables(tables, range.clone()));
-    let runs = logs.runs.iter().filter(|run| run.first <= last && first <= run.last);
+    let runs = wals.runs.iter().filter(|run| run.first <= last && first <= run.last);
     let sets = sets.into_iter().collect::<Result<_>>()?;
     let mut reader = KeyReader::new(sets, runs, &[], range, last, last)?;
 
@@ -162,7 +162,7 @@ fn compare_operations(
         match reader.versions.iter().rfind(is_same_op) {
             Some(ours) if ours.value() == theirs.value() => agrees = true,
             Some(ours) if expires && ours.value().is_none() => {}
-            None if logs.newest_missing(theirs.seqno, theirs.seqno) > SeqNo::ZERO => {}
+            None if wals.newest_missing(theirs.seqno, theirs.seqno) > SeqNo::ZERO => {}
             _ => return Ok(None),
         }
     }

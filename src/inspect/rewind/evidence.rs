@@ -5,18 +5,18 @@ use std::path::{Path, PathBuf};
 
 use super::copies::{CopyRelation, OwnFiles, locate};
 use super::gaps::TreeHistory;
-use super::logs::TrustedLogs;
 use super::marks::KeyMarks;
 use super::proof::{PastValue, TableSet};
 use super::reader::KeyReader;
+use super::wals::TrustedWals;
 use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::timeline::Timeline;
 use crate::inspect::inventory::{StoreTable, StoreView};
-use crate::inspect::log_history::LogHistory;
 use crate::inspect::manifest::history::ManifestHistory;
 use crate::inspect::versions::Versions;
+use crate::inspect::wal_history::WalHistory;
 use crate::types::{FileId, SeqNo};
 use crate::vfs::Vfs;
 
@@ -24,7 +24,7 @@ use crate::vfs::Vfs;
 #[derive(Debug)]
 pub(crate) struct PastSources {
     dir: PathBuf,
-    logs: TrustedLogs,
+    wals: TrustedWals,
     backups: Vec<(PathBuf, TableSet)>,
     /// The backups that were examined, but are not known to be past states of the store.
     pub(crate) doubts: Vec<(PathBuf, CopyRelation)>,
@@ -60,24 +60,24 @@ pub(crate) struct KeyEvidence<'a> {
 struct OwnHistory {
     tables: TableSet,
     trees: TreeHistory,
-    logs: TrustedLogs,
+    wals: TrustedWals,
     timeline: Timeline,
 }
 
 impl OwnHistory {
     fn read(vfs: &dyn Vfs, view: &StoreView) -> Result<OwnHistory> {
         let tables = TableSet::of(view)?;
-        let log_history = LogHistory::of(vfs, view)?;
+        let wal_history = WalHistory::of(vfs, view)?;
         let trees = TreeHistory::read(&ManifestHistory::of_store(vfs, &view.dir)?, tables.edits)?;
-        let logs = TrustedLogs::read(vfs, view, &log_history, &trees, &KeyInterval::default())?;
-        Ok(OwnHistory { tables, trees, logs, timeline: log_history.timeline })
+        let wals = TrustedWals::read(vfs, view, &wal_history, &trees, &KeyInterval::default())?;
+        Ok(OwnHistory { tables, trees, wals, timeline: wal_history.timeline })
     }
 
     fn files(&self) -> OwnFiles<'_> {
         OwnFiles {
             tables: &self.tables,
             trees: &self.trees,
-            logs: &self.logs,
+            wals: &self.wals,
             timeline: &self.timeline,
         }
     }
@@ -93,7 +93,7 @@ pub(crate) fn relations_of_later_backups(
     let Ok(mut own) = OwnHistory::read(vfs, view) else {
         return Ok(vec![CopyRelation::Unproven; backups.len()]);
     };
-    own.logs.last = SeqNo::MAX;
+    own.wals.last = SeqNo::MAX;
     backups.iter().map(|backup| locate(backup, &mut TableSet::of(backup)?, own.files())).collect()
 }
 
@@ -114,7 +114,7 @@ impl PastSources {
         // Without intact manifests, no retained WAL can be trusted, and no backup can be proven.
         let mut own = OwnHistory::read(vfs, view).ok();
         if has_lost_wal && let Some(own) = &mut own {
-            own.logs.last = SeqNo::MAX;
+            own.wals.last = SeqNo::MAX;
         }
 
         let sets = backups.iter().map(|&view| Ok((view, TableSet::of(view)?)));
@@ -153,21 +153,21 @@ impl PastSources {
             doubts.push((dir.clone(), CopyRelation::Unproven));
             chosen.push((dir, set));
         }
-        let logs = own.map(|own| own.logs).unwrap_or_default();
-        Ok(PastSources { dir: view.dir.clone(), logs, backups: chosen, doubts })
+        let wals = own.map(|own| own.wals).unwrap_or_default();
+        Ok(PastSources { dir: view.dir.clone(), wals, backups: chosen, doubts })
     }
 
     /// Whether the WALs hold every operation from `first` to `last`.
     pub(crate) fn has_logged(&self, first: SeqNo, last: SeqNo) -> bool {
-        first > last || self.logs.newest_missing(first, last) == SeqNo::ZERO
+        first > last || self.wals.newest_missing(first, last) == SeqNo::ZERO
     }
 
     /// Returns the sequence number of the newest proven backup that was readable throughout a range,
     /// or 0. Call this after [`PastSources::read`].
     pub(crate) fn backed_up_until(&self, range: &KeyInterval) -> SeqNo {
         let is_readable = |set: &&TableSet| {
-            let steps = set.damaged.starts().filter(|key| range.contains(key));
-            !steps.chain([range.from.as_deref().unwrap_or_default()]).any(|key| set.is_damaged(key))
+            let steps = set.corrupt.starts().filter(|key| range.contains(key));
+            !steps.chain([range.from.as_deref().unwrap_or_default()]).any(|key| set.is_corrupt(key))
         };
         let sets = self.backups.iter().map(|(_, set)| set).filter(|set| set.shares_history);
         sets.filter(is_readable).map(|set| set.upto).max().unwrap_or_default()
@@ -182,7 +182,7 @@ impl PastSources {
     ) -> Result<(), E> {
         let metas = kept.iter().filter_map(|table| table.meta.as_ref());
         let kept_deletes = KeyMarks::of(metas.flat_map(|it| &*it.ranges.tombstones), SeqNo::MAX);
-        let logged_deletes = KeyMarks::of(self.logs.tombstones.iter(), SeqNo::MAX);
+        let logged_deletes = KeyMarks::of(self.wals.tombstones.iter(), SeqNo::MAX);
         let sets = || self.backups.iter().map(|(_, set)| set);
         let deletes: Vec<_> =
             sets().map(|set| KeyMarks::of(set.tombstones(), SeqNo::MAX)).collect();
@@ -192,8 +192,8 @@ impl PastSources {
         let tables = tables.collect::<Result<_>>()?;
         let mut reader = KeyReader::new(
             tables,
-            self.logs.runs.iter(),
-            &self.logs.ingested,
+            self.wals.runs.iter(),
+            &self.wals.ingested,
             range.clone(),
             SeqNo::MAX,
             SeqNo::MAX,
@@ -202,7 +202,7 @@ impl PastSources {
         loop {
             let has_key = reader.next()?;
             for (index, (_, set)) in (1..).zip(&mut self.backups) {
-                set.take_damage(reader.take_findings(index));
+                set.take_corruption(reader.take_findings(index));
             }
             if !has_key {
                 return Ok(());
@@ -220,7 +220,7 @@ impl PastSources {
             for (index, (dir, set)) in self.backups.iter().enumerate() {
                 let version = witness(Some(index + 1), &deletes[index], dir);
                 // A proven backup shows the whole state at its time, including absent keys.
-                let is_whole = set.shares_history && !set.is_damaged(key);
+                let is_whole = set.shares_history && !set.is_corrupt(key);
                 let until = if is_whole { set.upto } else { version.until };
                 others.push(Witness { until, is_proven: set.shares_history, ..version });
             }

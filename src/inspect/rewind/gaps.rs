@@ -13,9 +13,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::logs::{TrustedLogs, touches};
 use super::marks::KeyMarks;
 use super::proof::TableSet;
+use super::wals::{TrustedWals, touches};
 use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::edit::{AppliedDeletes, PastTree, Reason, UndoHint};
@@ -31,7 +31,7 @@ pub(super) struct TreeHistory {
     /// The trees, oldest first.
     pub(super) trees: Vec<PastTree>,
     /// The remaining manifests do not record how the WALs up to this number ended.
-    pub(super) logs_forgotten: FileNumber,
+    pub(super) wals_forgotten: FileNumber,
     /// The sequence number and the SSTables of each ingest.
     pub(super) ingests: Vec<(SeqNo, Vec<TableMeta>)>,
 }
@@ -68,7 +68,7 @@ impl TreeHistory {
         each_edit(history, edits, |edit, _, is_first| {
             let upto = edit.state.last_seqno;
             if is_first {
-                tree_history.logs_forgotten = edit.state.logs_dropped_upto;
+                tree_history.wals_forgotten = edit.state.wals_dropped_upto;
             } else if edit.edit.reason == Reason::Ingest {
                 let tables = edit.change.added.iter().map(|(_, table)| table.clone());
                 tree_history.ingests.push((upto, tables.collect()));
@@ -121,7 +121,7 @@ pub(super) struct Gaps {
 pub(super) struct GapSearch<'a> {
     at: SeqNo,
     set: &'a TableSet,
-    logs: &'a TrustedLogs,
+    wals: &'a TrustedWals,
     range: &'a KeyInterval,
     pub(super) gaps: Gaps,
     /// The range tombstones in the tree, by table.
@@ -137,13 +137,13 @@ impl<'a> GapSearch<'a> {
     pub(super) fn new(
         at: SeqNo,
         set: &'a TableSet,
-        logs: &'a TrustedLogs,
+        wals: &'a TrustedWals,
         range: &'a KeyInterval,
     ) -> GapSearch<'a> {
         GapSearch {
             at,
             set,
-            logs,
+            wals,
             range,
             gaps: Gaps::default(),
             tombstones: BTreeMap::new(),
@@ -241,7 +241,7 @@ impl<'a> GapSearch<'a> {
     /// Returns the newest operation from `first` to `last` that is no longer in any WAL. Operations
     /// after the target time are ignored.
     fn missing(&self, first: SeqNo, last: SeqNo) -> SeqNo {
-        self.logs.newest_missing(first, last.min(self.at))
+        self.wals.newest_missing(first, last.min(self.at))
     }
 
     /// Handles an edit whose preceding history is unknown, by assuming the worst.
@@ -271,7 +271,7 @@ impl<'a> GapSearch<'a> {
     /// Records that an SSTable received the operations from `first` to `last`.
     fn record_write(&mut self, table: &TableMeta, first: SeqNo, last: SeqNo) {
         let earlier = self.missing(first, last);
-        let later = self.logs.newest_missing(first.max(self.at.plus(1)), last);
+        let later = self.wals.newest_missing(first.max(self.at.plus(1)), last);
         self.gaps.unlogged.raise_table(table, earlier);
         self.gaps.unlogged_later.raise_table(table, later);
         for range in table.ranges.tombstones.iter().filter(|it| touches(self.range, it)) {

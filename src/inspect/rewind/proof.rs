@@ -12,9 +12,9 @@
 use std::collections::BTreeSet;
 
 use super::gaps::{GapSearch, Gaps};
-use super::logs::TrustedLogs;
 use super::marks::KeyMarks;
 use super::reader::SeenVersion;
+use super::wals::TrustedWals;
 use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
@@ -43,7 +43,7 @@ pub(super) struct TableSet {
     /// The last sequence number in the SSTables that the store had at edit number `edits`.
     pub(super) shared_upto: SeqNo,
     /// Non-zero for the keys affected by the corruption found so far.
-    pub(super) damaged: KeyMarks,
+    pub(super) corrupt: KeyMarks,
     /// The findings that have not been reported yet.
     findings: Vec<Finding>,
 }
@@ -54,7 +54,7 @@ impl TableSet {
             let detail = "cannot determine the live files: the manifest is missing or corrupt";
             return Err(Error::corruption(&view.dir, None, detail));
         };
-        let findings = view.findings.iter().filter(|it| it.code != Code::LogMissing);
+        let findings = view.findings.iter().filter(|it| it.code != Code::WalMissing);
         Ok(TableSet {
             tables: view.tables.clone(),
             metas: state.tables().map(|(_, table)| table.clone()).collect(),
@@ -63,7 +63,7 @@ impl TableSet {
             edits: state.edits,
             from_memory: Vec::new(),
             shared_upto: state.last_seqno,
-            damaged: KeyMarks::default(),
+            corrupt: KeyMarks::default(),
             findings: findings.cloned().collect(),
         })
     }
@@ -74,20 +74,20 @@ impl TableSet {
 
     /// Returns the findings that are corruption, from `found` and from those not yet reported.
     /// Records their keys in `damaged`.
-    pub(super) fn take_damage(&mut self, mut found: Vec<Finding>) -> Vec<Finding> {
+    pub(super) fn take_corruption(&mut self, mut found: Vec<Finding>) -> Vec<Finding> {
         found.append(&mut self.findings);
-        found.retain(Finding::is_damage);
+        found.retain(Finding::is_corruption);
         for finding in &found {
             match &finding.keys {
-                Some((first, last)) => self.damaged.raise(first, &key_successor(last), SeqNo::MAX),
-                None => self.damaged.raise(&[], &[], SeqNo::MAX),
+                Some((first, last)) => self.corrupt.raise(first, &key_successor(last), SeqNo::MAX),
+                None => self.corrupt.raise(&[], &[], SeqNo::MAX),
             }
         }
         found
     }
 
-    pub(super) fn is_damaged(&self, key: &[u8]) -> bool {
-        self.damaged.at(key) > SeqNo::ZERO
+    pub(super) fn is_corrupt(&self, key: &[u8]) -> bool {
+        self.corrupt.at(key) > SeqNo::ZERO
     }
 }
 
@@ -147,12 +147,12 @@ impl RewindContext {
         targets: &BTreeSet<SeqNo>,
         history: &ManifestHistory,
         sets: &[TableSet],
-        logs: &TrustedLogs,
+        wals: &TrustedWals,
         range: &KeyInterval,
     ) -> Result<Vec<RewindContext>> {
         let mut searches = Vec::new();
         for &at in targets {
-            searches.extend(sets.iter().map(|set| GapSearch::new(at, set, logs, range)));
+            searches.extend(sets.iter().map(|set| GapSearch::new(at, set, wals, range)));
         }
         GapSearch::replay_all(&mut searches, history)?;
 
@@ -163,7 +163,7 @@ impl RewindContext {
                 deleted: KeyMarks::of(set.tombstones(), at),
                 gaps: search.gaps,
             });
-            let deleted = KeyMarks::of(logs.tombstones.iter(), at);
+            let deleted = KeyMarks::of(wals.tombstones.iter(), at);
             contexts.push(RewindContext { at, deleted, sets: sets.collect() });
         }
         Ok(contexts)
@@ -192,7 +192,7 @@ impl RewindContext {
         sets: &[TableSet],
     ) -> Option<PastValue<'v>> {
         let usable_sets =
-            || (0..sets.len()).filter(|it| sets[*it].shares_history && !sets[*it].is_damaged(key));
+            || (0..sets.len()).filter(|it| sets[*it].shares_history && !sets[*it].is_corrupt(key));
         let in_tables = |set: usize| {
             let state = self.read(Some(set), key, versions);
             let upto = sets[set].upto;
@@ -213,8 +213,8 @@ impl RewindContext {
         };
 
         let gaps = &self.sets[0].gaps;
-        let is_proven_by_logs = gaps.unlogged.at(key) <= latest.until;
-        let state = if is_proven_by_logs {
+        let is_proven_by_wals = gaps.unlogged.at(key) <= latest.until;
+        let state = if is_proven_by_wals {
             latest
         } else {
             usable_sets().filter(|set| sets[*set].upto > self.at).find_map(by_tables)?

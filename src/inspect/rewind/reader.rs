@@ -1,6 +1,6 @@
 //! Merges several sets of SSTables and the WALs, and returns the versions of one key at a time.
 
-use super::logs::LoggedRun;
+use super::wals::LoggedRun;
 use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
@@ -61,9 +61,9 @@ impl<'a> KeyReader<'a> {
         late: SeqNo,
     ) -> Result<KeyReader<'a>> {
         let runs: Vec<_> = runs.collect();
-        let logs = runs.iter().filter_map(|run| run.log.clone()).collect();
-        let logs = Versions::of_logs(logs, ingested.to_vec(), range)?;
-        let sources = tables.into_iter().chain([logs]);
+        let wals = runs.iter().filter_map(|run| run.wal.clone()).collect();
+        let wals = Versions::of_wals(wals, ingested.to_vec(), range)?;
+        let sources = tables.into_iter().chain([wals]);
         let sources =
             sources.map(|versions| Source { versions, key: Vec::new(), head: None }).collect();
 
@@ -132,7 +132,7 @@ impl<'a> KeyReader<'a> {
         // This part of the WALs was intact on the first read, so corruption means that the file
         // changed.
         let found = if set.is_none() { versions.take_findings() } else { Vec::new() };
-        match found.into_iter().find(Finding::is_damage) {
+        match found.into_iter().find(Finding::is_corruption) {
             Some(Finding { path, .. }) => Err(Error::Moved { path }),
             None => Ok(before),
         }
@@ -141,8 +141,8 @@ impl<'a> KeyReader<'a> {
 
 fn is_logged(runs: &[&LoggedRun], version: &KeyVersion<'_>) -> bool {
     let run = runs.get(runs.partition_point(|run| run.last < version.seqno));
-    let log = run.and_then(|run| run.log.as_ref());
-    log.is_some_and(|log| log.file.path().as_os_str() == version.place.path.as_os_str())
+    let wal = run.and_then(|run| run.wal.as_ref());
+    wal.is_some_and(|wal| wal.file.path().as_os_str() == version.place.path.as_os_str())
 }
 
 /// Whether the version is within the SSTable's key bounds in the manifest. Corruption is reported

@@ -4,8 +4,8 @@
 //! state between the two, so a rewind to the marker goes to the state before it.
 
 use super::gaps::TreeHistory;
-use super::logs::TrustedLogs;
 use super::proof::TableSet;
+use super::wals::TrustedWals;
 use crate::KeyInterval;
 use crate::error::Result;
 use crate::format::key::key_successor;
@@ -18,11 +18,11 @@ use crate::types::{SeqNo, ValueKind};
 pub(super) fn target_of(
     seqno: SeqNo,
     sets: &[TableSet],
-    logs: &TrustedLogs,
+    wals: &TrustedWals,
     history: &TreeHistory,
 ) -> Result<(SeqNo, SeqNo)> {
     let before = SeqNo(seqno.0.saturating_sub(1));
-    if logs.undo_markers.contains(&seqno) {
+    if wals.undo_markers.contains(&seqno) {
         return Ok((before, before));
     }
 
@@ -30,7 +30,7 @@ pub(super) fn target_of(
     let sets: Vec<&TableSet> = sets.iter().filter(|set| set.shares_history).collect();
     let ends_batch = history.trees.iter().any(|tree| tree.upto == seqno)
         || sets.iter().any(|set| set.upto == seqno);
-    let is_logged = logs.newest_missing(seqno, seqno) == SeqNo::ZERO;
+    let is_logged = wals.newest_missing(seqno, seqno) == SeqNo::ZERO;
     if is_logged || ends_batch {
         return Ok((seqno, seqno));
     }

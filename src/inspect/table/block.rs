@@ -103,10 +103,10 @@ fn decode(
 /// Returns the finding code for a corrupt block of this kind.
 pub(super) fn code(kind: BlockKind) -> Code {
     match kind {
-        BlockKind::Data => Code::BlockDamaged,
-        BlockKind::Index | BlockKind::Root => Code::IndexDamaged,
-        BlockKind::Filter => Code::FilterDamaged,
-        BlockKind::Properties => Code::PropertiesDamaged,
+        BlockKind::Data => Code::BlockCorrupt,
+        BlockKind::Index | BlockKind::Root => Code::IndexCorrupt,
+        BlockKind::Filter => Code::FilterCorrupt,
+        BlockKind::Properties => Code::PropertiesCorrupt,
     }
 }
 

@@ -63,7 +63,7 @@ impl<'f, F: Deref<Target = dyn File + 'f> + Clone> DataReader<F> {
             let present = bytes.len();
             let size = handle.size;
             let what = format!("data block: the file ends after {present} of {size} bytes");
-            return Ok(lost(None, finding((Code::BlockDamaged, what))));
+            return Ok(lost(None, finding((Code::BlockCorrupt, what))));
         }
 
         let unsealed = match verify_kind(BlockKind::Data, bytes, id, handle.offset) {
@@ -78,7 +78,7 @@ impl<'f, F: Deref<Target = dyn File + 'f> + Clone> DataReader<F> {
             Err(what) => {
                 let block = StoredBlock::read(file, id, BlockKind::Data, handle, &self.dictionary)?;
                 let why = block.flipped.map_or(String::new(), explain);
-                return Ok(lost(None, finding((Code::BlockDamaged, what)).because(why)));
+                return Ok(lost(None, finding((Code::BlockCorrupt, what)).because(why)));
             }
         };
 

@@ -46,7 +46,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         let sealed = block.sealed();
         let (Some(content), Some(codec)) = (&block.content, block.codec()) else {
             let reason = block.error.clone().unwrap_or_default();
-            return self.damaged(u64::from(block.handle.size), &reason);
+            return self.corrupt(u64::from(block.handle.size), &reason);
         };
 
         match codec {
@@ -94,7 +94,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         match kind {
             BlockKind::Data => match Block::new(content.to_vec()) {
                 Ok(block) => self.entries(kind, 0, &block),
-                Err(reason) => self.damaged(content.len() as u64, &reason),
+                Err(reason) => self.corrupt(content.len() as u64, &reason),
             },
             BlockKind::Index => match leaves(content) {
                 Ok(leaves) => {
@@ -105,7 +105,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
                     }
                     Ok(())
                 }
-                Err(reason) => self.damaged(content.len() as u64, &reason),
+                Err(reason) => self.corrupt(content.len() as u64, &reason),
             },
             BlockKind::Root => self.root(content),
             BlockKind::Filter => self.filter(content),
@@ -183,7 +183,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
     fn root(&mut self, content: &[u8]) -> Result<(), E> {
         let root = match Root::decode(content) {
             Ok(root) => root,
-            Err(reason) => return self.damaged(content.len() as u64, &reason),
+            Err(reason) => return self.corrupt(content.len() as u64, &reason),
         };
         self.filter_header(content)?;
         for (number, checksum) in root.filter.checksums.iter().enumerate() {
@@ -198,7 +198,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
     /// remaining bytes.
     fn filter_header<'c>(&mut self, content: &'c [u8]) -> Result<&'c [u8], E> {
         let Some((&[probes, _, _, _, l0, l1, l2, l3], lines)) = content.split_first_chunk() else {
-            self.damaged(content.len() as u64, "too short for a Bloom filter header")?;
+            self.corrupt(content.len() as u64, "too short for a Bloom filter header")?;
             return Ok(&[]);
         };
         self.field(1, "probes", probes)?;
@@ -227,7 +227,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
     pub(super) fn footer(&mut self, bytes: &[u8]) -> Result<(), E> {
         let read = if bytes.len() == FOOTER_SIZE { Footer::read(bytes) } else { None };
         let Some((Footer { id, filter, properties, index, version }, _, checksum)) = read else {
-            return self.damaged(bytes.len() as u64, "truncated footer");
+            return self.corrupt(bytes.len() as u64, "truncated footer");
         };
         self.field(8, "file id", id)?;
         for (name, handle) in [("filter", filter), ("properties", properties), ("index", index)] {

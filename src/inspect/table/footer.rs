@@ -44,7 +44,7 @@ pub struct FooterReport {
     /// The single flipped bit that explains a corrupt footer: (offset in the file, bit).
     pub flipped: Option<(u64, u8)>,
     /// The problem with the footer, if any.
-    pub damage: Option<Finding>,
+    pub corruption: Option<Finding>,
 }
 
 /// Reads the footer.
@@ -64,7 +64,7 @@ pub(super) fn read(file: &dyn File) -> Result<FooterReport> {
         id: None,
         is_id_guessed: false,
         flipped: None,
-        damage: None,
+        corruption: None,
     };
     let reason = match Footer::decode(bytes, offset) {
         Ok(footer) if !is_known_table_version(footer.version) => {
@@ -96,14 +96,14 @@ fn recover(
     mut report: FooterReport,
 ) -> Result<FooterReport> {
     let FooterReport { offset, size, .. } = report;
-    let damage = |code, from: u64, what: String, why: String| {
+    let corruption = |code, from: u64, what: String, why: String| {
         let finding = Finding::new(code, file.path(), what).because(why);
         Some(finding.at(from, size - from))
     };
 
     if let Some((footer, flipped)) = correct_flipped_bit(bytes, offset, size) {
         report.flipped = Some(flipped);
-        report.damage = damage(Code::FooterDamaged, offset, reason, explain(flipped));
+        report.corruption = corruption(Code::FooterCorrupt, offset, reason, explain(flipped));
         return Ok(report.with(footer));
     }
 
@@ -111,7 +111,7 @@ fn recover(
         report.offset = found;
         report.end = found + FOOTER_SIZE as u64;
         let what = format!("there are {} bytes after the footer", size - report.end);
-        report.damage = damage(Code::TableCut, report.end, what, String::new());
+        report.corruption = corruption(Code::TableCut, report.end, what, String::new());
         return Ok(report.with(footer));
     }
 
@@ -121,7 +121,7 @@ fn recover(
         let many = if moved > offset { "missing" } else { "extra" };
         let why =
             format!("the footer was written at {moved:#x}: {bytes} bytes before it are {many}");
-        report.damage = damage(Code::TableCut, offset, reason, why);
+        report.corruption = corruption(Code::TableCut, offset, reason, why);
         return Ok(report);
     }
 
@@ -129,11 +129,11 @@ fn recover(
         report.offset = end;
         let why = "the footer was reconstructed from the blocks before it".to_owned();
         let present = size - end;
-        report.damage = if present < FOOTER_SIZE as u64 {
+        report.corruption = if present < FOOTER_SIZE as u64 {
             let what = format!("the file ends after {present} bytes of the footer");
-            damage(Code::TableCut, end, what, why)
+            corruption(Code::TableCut, end, what, why)
         } else {
-            damage(Code::FooterDamaged, end, reason, why)
+            corruption(Code::FooterCorrupt, end, reason, why)
         };
         return Ok(report.with(footer));
     }
@@ -142,13 +142,13 @@ fn recover(
     let is_footer = Footer::has_magic(bytes) || Footer::is_intact_but_for_magic(bytes, offset);
     let first = match identify(file)? {
         FileType::Table | FileType::Unknown => folded_id(file)?,
-        FileType::Log | FileType::Manifest | FileType::Current => None,
+        FileType::Wal | FileType::Manifest | FileType::Current => None,
     };
     report.is_id_guessed = report.id.is_none() && first.is_some_and(|(_, is_sure)| !is_sure);
     let first = first.map(|(id, _)| id);
     if is_footer {
         report.id = report.id.or(first);
-        report.damage = damage(Code::FooterDamaged, offset, reason, String::new());
+        report.corruption = corruption(Code::FooterCorrupt, offset, reason, String::new());
     } else if first.is_some() {
         report.id = first;
         report.offset = size;
@@ -157,7 +157,7 @@ fn recover(
         if report.is_id_guessed {
             why += "; no second block confirms that block's checksum";
         }
-        report.damage = damage(Code::TableCut, size, what, why);
+        report.corruption = corruption(Code::TableCut, size, what, why);
     } else {
         return Err(wrong_kind(file, "table")?);
     }

@@ -34,7 +34,7 @@ pub enum GetItem<'a> {
         found: EntryReport<'a>,
     },
     /// A corrupt part that the lookup encountered.
-    Damage(Finding),
+    Corruption(Finding),
 }
 
 /// The result of checking a key against a Bloom filter.
@@ -62,7 +62,8 @@ pub struct GetTotals {
     /// Whether the Bloom filter matched although the key is absent.
     pub false_positive: bool,
     /// The number of corrupt parts that the lookup encountered.
-    pub damaged: u64,
+    #[serde(rename = "damaged")]
+    pub corrupt: u64,
 }
 
 /// Looks up a user key and visits each step. The data blocks are searched even if the Bloom filter
@@ -95,10 +96,10 @@ fn get_in<E: From<Error>>(
     visit: &mut dyn FnMut(GetItem<'_>) -> Result<(), E>,
 ) -> Result<GetTotals, E> {
     let mut totals = GetTotals::default();
-    let findings = [&parts.report.damage, &parts.filter.finding, &parts.index.finding];
+    let findings = [&parts.report.corruption, &parts.filter.finding, &parts.index.finding];
     for finding in findings.into_iter().flatten() {
-        totals.damaged += 1;
-        visit(GetItem::Damage(finding.clone()))?;
+        totals.corrupt += 1;
+        visit(GetItem::Corruption(finding.clone()))?;
     }
 
     let answer = check_filter(parts, user);
@@ -107,7 +108,7 @@ fn get_in<E: From<Error>>(
         search_block(parts, position, handle, user, &mut totals, visit)?;
     }
     let passed = answer == FilterAnswer::Passes;
-    totals.false_positive = passed && totals.versions == 0 && totals.damaged == 0;
+    totals.false_positive = passed && totals.versions == 0 && totals.corrupt == 0;
     Ok(totals)
 }
 
@@ -165,8 +166,8 @@ fn search_block<E: From<Error>>(
     let Some(stored) = parts.block(name, handle)? else { return Ok(()) };
     totals.blocks += 1;
     if let Some(finding) = parts.finding_of(name, &stored) {
-        totals.damaged += 1;
-        visit(GetItem::Damage(finding))?;
+        totals.corrupt += 1;
+        visit(GetItem::Corruption(finding))?;
     }
 
     let is_plain = stored.codec() == Some(Codec::None);

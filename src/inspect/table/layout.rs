@@ -29,7 +29,7 @@ pub fn layout<E: From<Error>>(
     let report = &parts.report;
     if report.id.is_none() {
         let mut regions = RegionWriter::begin("table", 0, visit);
-        regions.damaged(report.offset, "unreadable without a valid footer")?;
+        regions.corrupt(report.offset, "unreadable without a valid footer")?;
         return footer(file, report, visit);
     }
 
@@ -43,7 +43,7 @@ pub fn layout<E: From<Error>>(
         };
         match block {
             Some(block) => regions.block(&block, unpack),
-            None => regions.damaged(u64::from(handle.size), "no intact block found here"),
+            None => regions.corrupt(u64::from(handle.size), "no intact block found here"),
         }
     };
 
@@ -81,15 +81,15 @@ fn footer<E: From<Error>>(
     correct_flip(&mut bytes, report.offset, report.flipped);
     let mut regions = RegionWriter::begin("footer", report.offset, visit);
     let appended = report.size.saturating_sub(report.end);
-    match &report.damage {
-        Some(damage) if report.flipped.is_none() && appended == 0 => {
-            regions.damaged(bytes.len() as u64, &damage.what)?;
+    match &report.corruption {
+        Some(corruption) if report.flipped.is_none() && appended == 0 => {
+            regions.corrupt(bytes.len() as u64, &corruption.what)?;
         }
         _ => regions.footer(&bytes)?,
     }
 
     let mut regions = RegionWriter::begin("behind the footer", report.end, visit);
-    regions.damaged(appended, "these bytes are not part of the SSTable")
+    regions.corrupt(appended, "these bytes are not part of the SSTable")
 }
 
 /// A part of an SSTable with all its bytes.
@@ -156,7 +156,7 @@ fn part_of(parts: &Parts<'_>, name: PartName) -> Result<Option<PartBytes>> {
             regions,
             content: None,
             is_arranged: false,
-            finding: report.damage.clone(),
+            finding: report.corruption.clone(),
             flipped: report.flipped,
         }));
     };
@@ -221,7 +221,7 @@ pub fn at(file: &dyn File, offset: u64) -> Result<Option<BytePlace>> {
     };
     let Some((name, part)) = found else {
         let region = region_holding(offset, |visit| layout(file, /* unpack */ false, visit))?;
-        let finding = parts.report.damage.clone();
+        let finding = parts.report.corruption.clone();
         return Ok(region.map(|region| place(region, finding)));
     };
     let Some(region) = part.regions.iter().find(|region| region.holds(offset)) else {

@@ -34,8 +34,8 @@ pub(crate) fn read_selected<E: From<Error>>(
 ) -> Result<(TableTotals, u64), E> {
     let parts = Parts::read(file)?;
     let report = &parts.report;
-    let damaged = u64::from(report.damage.is_some());
-    let totals = TableTotals { damaged, ..TableTotals::default() };
+    let corrupt = u64::from(report.corruption.is_some());
+    let totals = TableTotals { corrupt, ..TableTotals::default() };
     visit(TableItem::Footer(report))?;
     let Some(id) = report.id else { return Ok((totals, 0)) };
 
@@ -75,7 +75,7 @@ pub(crate) fn read_selected<E: From<Error>>(
             ScannedRegion::Block(_, handle) | ScannedRegion::Gap(handle) => {
                 reader.is_partial = true;
                 let what = "data blocks: no intact block found here".to_owned();
-                reader.damage(reader.finding(Code::BlockDamaged, handle, what))?;
+                reader.corruption(reader.finding(Code::BlockCorrupt, handle, what))?;
             }
         }
     }
@@ -136,9 +136,9 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         Finding::new(code, self.parts.file.path(), what).at_block(handle)
     }
 
-    fn damage(&mut self, finding: Finding) -> Result<(), E> {
-        self.totals.damaged += 1;
-        (self.visit)(TableItem::Damage(finding))
+    fn corruption(&mut self, finding: Finding) -> Result<(), E> {
+        self.totals.corrupt += 1;
+        (self.visit)(TableItem::Corruption(finding))
     }
 
     /// Reports the properties, Bloom filter, index and root block. If a part has a problem, the
@@ -146,31 +146,31 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
     fn report_metadata_blocks(&mut self, footer: &Footer) -> Result<(), E> {
         let Parts { properties, filter, index, root, .. } = self.parts;
         if let Some(finding) = &properties.finding {
-            self.damage(finding.clone())?;
+            self.corruption(finding.clone())?;
         }
         if let Some(properties) = &properties.value {
             (self.visit)(TableItem::Properties(footer.properties, properties))?;
             if let Some(what) = parts::contradiction(properties, footer.id) {
-                self.damage(self.finding(Code::PropertiesDisagree, footer.properties, what))?;
+                self.corruption(self.finding(Code::PropertiesDisagree, footer.properties, what))?;
             }
         }
 
         if let Some(finding) = &filter.finding {
-            self.damage(finding.clone())?;
+            self.corruption(finding.clone())?;
         }
         if let Some(filter) = &filter.value {
             (self.visit)(TableItem::Filter(footer.filter, filter))?;
         }
 
         if let Some(finding) = &index.finding {
-            self.damage(finding.clone())?;
+            self.corruption(finding.clone())?;
         }
         if let Some(index) = &index.value {
             (self.visit)(TableItem::Index(footer.index, index.count() as u64))?;
         }
 
         if let Some(finding) = root.finding.clone().or(self.parts.check_root()?) {
-            self.damage(finding)?;
+            self.corruption(finding)?;
         }
         if let Some(root) = &root.value
             && let Some(place) = footer.root(self.parts.report.end)
@@ -194,7 +194,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
             findings.push(self.finding(Code::FilterHides, handle, what));
         }
 
-        self.totals.damaged += findings.len() as u64;
+        self.totals.corrupt += findings.len() as u64;
         let findings = findings.into_iter().map(|found| self.parts.with_keys(found, position));
         let mut findings = findings.collect::<Vec<_>>().into_iter();
         let bounds = block.as_ref().map(|it| (it.key(0), it.key(it.count() - 1)));
@@ -204,10 +204,10 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
             stored,
             entries: block.as_ref().map_or(0, |block| block.count() as u64),
             bounds: bounds.clone(),
-            damage: findings.next(),
+            corruption: findings.next(),
         }))?;
         for finding in findings {
-            (self.visit)(TableItem::Damage(finding))?;
+            (self.visit)(TableItem::Corruption(finding))?;
         }
 
         let (Some(block), Some((first, last))) = (block, bounds) else {
@@ -307,7 +307,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
 
         for what in counts.chain(bounds).collect::<Vec<_>>() {
             let what = format!("properties block: {what}");
-            self.damage(self.finding(Code::PropertiesDisagree, footer.properties, what))?;
+            self.corruption(self.finding(Code::PropertiesDisagree, footer.properties, what))?;
         }
         Ok(())
     }

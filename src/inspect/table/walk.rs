@@ -18,9 +18,8 @@ use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::inventory::StoreTable;
 use crate::inspect::table::data::{DataBlock, DataReader};
-use crate::inspect::table::footer;
-use crate::inspect::table::parts;
 use crate::inspect::table::search::{self, FoundBlocks};
+use crate::inspect::table::{footer, parts};
 use crate::table::Index;
 use crate::types::FileId;
 use crate::vfs::File;
@@ -35,12 +34,12 @@ impl StoreTable {
         findings.extend(self.check_size()?);
         let report = match footer::read(&*self.file) {
             Err(Error::NotOurs { detail, .. }) => {
-                findings.push(self.finding(Code::FooterDamaged, detail));
+                findings.push(self.finding(Code::FooterCorrupt, detail));
                 return self.footer_from_manifest();
             }
             report => report?,
         };
-        findings.extend(report.damage.map(|found| self.with_level_and_keys(found)));
+        findings.extend(report.corruption.map(|found| self.with_level_and_keys(found)));
         match report.footer {
             Some(footer) => {
                 findings.extend(self.check_id(&footer));
@@ -208,7 +207,7 @@ impl TableWalk {
             }
             None => table.file.size()?,
         };
-        overhead.add(ByteUse::Damaged, rest.saturating_sub(data_end), 0);
+        overhead.add(ByteUse::Corrupt, rest.saturating_sub(data_end), 0);
 
         let read = overhead.total();
         let data = DataReader::new(Arc::clone(&table.file), id, data_end);
@@ -294,7 +293,7 @@ impl TableWalk {
                 self.block = Some(block);
             }
             (found, _) => {
-                self.overhead.add(ByteUse::Damaged, u64::from(handle.size), 0);
+                self.overhead.add(ByteUse::Corrupt, u64::from(handle.size), 0);
                 let smallest = meta.map_or(&[][..], |meta| &meta.smallest.user);
                 if let Some(found) = found {
                     let found = self.table.with_level_and_keys(found);

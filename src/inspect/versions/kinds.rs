@@ -30,17 +30,20 @@ pub enum DeadReason {
     Orphan,
     /// The manifest does not reference the version's WAL.
     #[strum(to_string = "the manifest does not name the log")]
-    DroppedLog,
+    #[serde(rename = "dropped_log")]
+    DroppedWal,
     /// The version is in a retained WAL or ingest, which reads do not search. If it is still needed,
     /// an SSTable has a copy.
     #[strum(to_string = "only in a retained WAL")]
-    OldLog,
+    #[serde(rename = "old_log")]
+    OldWal,
     /// The version follows a torn tail, so recovery drops it.
     #[strum(to_string = "after a torn tail")]
     BehindTail,
     /// The version follows a corrupt region of the WAL.
     #[strum(to_string = "after corruption")]
-    BehindDamage,
+    #[serde(rename = "behind_damage")]
+    BehindCorruption,
     /// The version follows the end of the WAL that recovery determined.
     #[strum(to_string = "after the recovered end")]
     BehindEnd,
@@ -68,7 +71,10 @@ impl DeadReason {
     /// Whether a version with this reason is still read if it is in another engine's store. Those
     /// stores cannot be repaired, so all their intact data is read.
     pub(crate) fn is_read_if_foreign(self) -> bool {
-        matches!(self, DeadReason::NoManifest | DeadReason::BehindDamage | DeadReason::ValueLost)
+        matches!(
+            self,
+            DeadReason::NoManifest | DeadReason::BehindCorruption | DeadReason::ValueLost
+        )
     }
 }
 

@@ -75,7 +75,7 @@ impl SortedRun {
                     self.close(search);
                 }
             } else {
-                search.overhead.add(ByteUse::Damaged, size, 0);
+                search.overhead.add(ByteUse::Corrupt, size, 0);
                 search.read += size;
             }
             search.add_findings(found, is_live);

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::log::Logs;
+use super::wal::Wals;
 use super::*;
 use crate::vfs::sim::SimVfs;
 use crate::{Durability, Options, WriteBatch};
 
 /// Creates a store whose data is only in WALs, and returns a view of it.
-fn store_with_only_logs(count: u64) -> (Arc<SimVfs>, StoreView) {
+fn store_with_only_wals(count: u64) -> (Arc<SimVfs>, StoreView) {
     let vfs = Arc::new(SimVfs::new());
     let dir = Path::new("sand");
     let db = Options::new().vfs(vfs.clone()).open(dir).unwrap();
@@ -30,13 +30,13 @@ fn read_through_window(
     budget: u64,
     range: &KeyInterval,
 ) -> Vec<(Vec<u8>, SeqNo, Vec<u8>)> {
-    let mut logs = Logs::new(view.logs.clone(), range.clone(), true, SeqNo::ZERO, budget);
+    let mut wals = Wals::new(view.wals.clone(), range.clone(), true, SeqNo::ZERO, budget);
     let mut search = VersionSearch::default();
     let mut all = Vec::new();
-    logs.read(&mut search).unwrap();
-    while let Some((key, op)) = logs.current() {
+    wals.read(&mut search).unwrap();
+    while let Some((key, op)) = wals.current() {
         all.push((key.user.clone(), key.trailer().seqno(), op.value.clone()));
-        logs.advance().unwrap();
+        wals.advance().unwrap();
     }
     assert_eq!(search.findings, []);
     all
@@ -46,7 +46,7 @@ fn read_through_window(
 /// only one.
 #[test]
 fn the_window_size_does_not_change_the_result() {
-    let (_vfs, view) = store_with_only_logs(120);
+    let (_vfs, view) = store_with_only_wals(120);
     let all = read_through_window(&view, u64::MAX, &KeyInterval::default());
     assert_eq!(all.len(), 240);
     let place =

@@ -46,7 +46,9 @@ pub enum FaultScenario {
         fault: Fault,
     },
     /// A file is corrupted.
-    Damage {
+    #[serde(rename = "damage")]
+    #[strum(serialize = "damage")]
+    Corruption {
         /// The number of the corruption case.
         case: u64,
     },
@@ -100,7 +102,7 @@ impl fmt::Display for FaultScenario {
                 let path = if path_contains.is_empty() { "any file" } else { path_contains };
                 write!(f, "{error:?} {times:?} at {op:?} of {path}, after {after} such calls")
             }
-            FaultScenario::Damage { case } => write!(f, "damage {case}"),
+            FaultScenario::Corruption { case } => write!(f, "damage {case}"),
             FaultScenario::Repair { case } => write!(f, "repair {case}"),
             FaultScenario::Metamorphic { variant } => write!(f, "variant {variant}"),
             FaultScenario::Mixed {} => f.write_str("everything mixed"),
@@ -175,7 +177,7 @@ mod tests {
         let crashes = crashes.chain([Crash { op: 7, plan: None }]).collect();
         let mut causes = vec![
             FaultScenario::Power { crashes },
-            FaultScenario::Damage { case: 8 },
+            FaultScenario::Corruption { case: 8 },
             FaultScenario::Repair { case: 9 },
             FaultScenario::Metamorphic { variant: 3 },
             FaultScenario::Mixed {},

@@ -32,10 +32,10 @@ use crate::runtime::inline::InlineRuntime;
 use crate::vfs::sim::SimVfs;
 use crate::vfs::{Access, Vfs};
 use crate::{Db, Error, Result};
-use kinds::{DamageKind, DamagedFile};
+use kinds::{CorruptFile, CorruptionKind};
 use tally::DetectionPoint;
 
-pub use tally::{DamageAnswers, DamageCounts, FILES, HARMS};
+pub use tally::{CorruptionAnswers, CorruptionCounts, FILES, HARMS};
 
 /// The maximum size in bytes of a WAL's last frame. In these histories, that frame is a sync mark
 /// (which records the synced offset), a close frame or a small batch.
@@ -83,11 +83,11 @@ fn write(rng: &mut SeededRng, sync: bool) -> HistoryStep {
 ///
 /// # Errors
 /// The first violation.
-pub fn sweep(setup: &TestCase, every_bit: bool) -> Result<DamageCounts, Box<Artifact>> {
-    let mut counts = DamageCounts::default();
+pub fn sweep(setup: &TestCase, every_bit: bool) -> Result<CorruptionCounts, Box<Artifact>> {
+    let mut counts = CorruptionCounts::default();
     for closed in [false, true] {
         let failed = |index, broken| {
-            FaultScenario::Damage { case: 2 * index + u64::from(closed) }.failed(setup, broken)
+            FaultScenario::Corruption { case: 2 * index + u64::from(closed) }.failed(setup, broken)
         };
         let base = BaseStore::new(setup, closed).map_err(|broken| failed(0, broken))?;
         let flips = if every_bit { base.bits() } else { 0 };
@@ -106,7 +106,7 @@ pub fn sweep(setup: &TestCase, every_bit: bool) -> Result<DamageCounts, Box<Arti
 pub fn run(setup: &TestCase, number: u64) -> Result<(), Violation> {
     let base = BaseStore::new(setup, number % 2 == 1)?;
     let Some(case) = base.case(number / 2) else { return Ok(()) };
-    base.run(setup, &case, &mut DamageCounts::default())
+    base.run(setup, &case, &mut CorruptionCounts::default())
 }
 
 /// An intact store. Each corruption case runs on a copy of it.
@@ -122,7 +122,7 @@ struct BaseStore {
     /// For each WAL, the offset up to which the manifest records it as synced.
     promises: BTreeMap<PathBuf, u64>,
     /// The sampled corruption cases. Case numbers beyond this list stand for the single-bit flips.
-    sampled: Vec<DamagedFile>,
+    sampled: Vec<CorruptFile>,
 }
 
 impl BaseStore {
@@ -137,7 +137,7 @@ impl BaseStore {
         let mut sampled = Vec::new();
         for (path, bytes) in &files {
             let kinds = kinds::sample_kinds(path, bytes, &older, &mut rng);
-            sampled.extend(kinds.into_iter().map(|kind| DamagedFile { path: path.clone(), kind }));
+            sampled.extend(kinds.into_iter().map(|kind| CorruptFile { path: path.clone(), kind }));
         }
         if extents::is_own(setup) {
             sampled = extents::cases(&files, /* with_index */ false);
@@ -153,7 +153,7 @@ impl BaseStore {
     }
 
     /// Returns the corruption case with this index. It depends only on the history and the index.
-    fn case(&self, index: u64) -> Option<DamagedFile> {
+    fn case(&self, index: u64) -> Option<CorruptFile> {
         if let Some(case) = self.sampled.get(usize::try_from(index).ok()?) {
             return Some(case.clone());
         }
@@ -161,8 +161,8 @@ impl BaseStore {
         for (path, bytes) in &self.files {
             let bits = 8 * bytes.len() as u64;
             if bit < bits {
-                let kind = DamageKind::Flip { at: (bit / 8) as usize, bit: (bit % 8) as u8 };
-                return Some(DamagedFile { path: path.clone(), kind });
+                let kind = CorruptionKind::Flip { at: (bit / 8) as usize, bit: (bit % 8) as u8 };
+                return Some(CorruptFile { path: path.clone(), kind });
             }
             bit -= bits;
         }
@@ -173,12 +173,12 @@ impl BaseStore {
     fn run(
         &self,
         setup: &TestCase,
-        case: &DamagedFile,
-        counts: &mut DamageCounts,
+        case: &CorruptFile,
+        counts: &mut CorruptionCounts,
     ) -> Result<(), Violation> {
         let image = self.disk.kill();
         let path = &case.path;
-        kinds::damage(&image, case, &self.older, &self.twin)?;
+        kinds::corruption(&image, case, &self.older, &self.twin)?;
         if image.dump().get(path) == self.files.get(path) {
             return Ok(());
         }
@@ -204,7 +204,7 @@ impl BaseStore {
 
     /// This file's index in [`FILES`].
     fn file_kind(&self, path: &Path) -> usize {
-        let name = if is_log(path) {
+        let name = if is_wal(path) {
             "log"
         } else if Some(path) == live_manifest(&self.files) {
             "manifest"
@@ -221,14 +221,14 @@ impl BaseStore {
     /// Whether the store must refuse to open, even if no data depends on the corrupt part. Two
     /// records let the store detect these cases. The manifest records the size of each WAL. And
     /// each history ends with a write, whose WAL frames record that the whole manifest is synced.
-    fn must_refuse(&self, case: &DamagedFile) -> bool {
+    fn must_refuse(&self, case: &CorruptFile) -> bool {
         let path = case.path.as_path();
         match &case.kind {
             _ if Some(path) == live_manifest(&self.files) || path.ends_with("CURRENT") => true,
-            DamageKind::Missing | DamageKind::Cut(_) | DamageKind::Twin { at: 0, .. } => {
-                is_log(path)
-            }
-            DamageKind::Older(step) => self.older[*step].get(path).is_some_and(|copy| {
+            CorruptionKind::Missing
+            | CorruptionKind::Cut(_)
+            | CorruptionKind::Twin { at: 0, .. } => is_wal(path),
+            CorruptionKind::Older(step) => self.older[*step].get(path).is_some_and(|copy| {
                 self.promises.get(path).is_some_and(|&promised| (used_len(copy) as u64) < promised)
             }),
             _ => false,
@@ -243,25 +243,25 @@ impl BaseStore {
 /// in the WAL's last frame, so it is lost if the corruption reaches that frame. The frame has at
 /// most `last_frame` bytes.
 pub(super) fn min_batches(
-    case: &DamagedFile,
+    case: &CorruptFile,
     last_frame: usize,
     files: &StoreFiles,
     oracle: &Oracle,
 ) -> usize {
-    let is_log = is_log(&case.path);
+    let is_wal = is_wal(&case.path);
     let end = match case.kind {
         // An older copy of a WAL is intact. The store opens with it only if the synced offset in
         // the manifest lies within the copy. So any number of batches is allowed.
-        DamageKind::Older(_) if is_log && files.contains_key(&case.path) => return 0,
+        CorruptionKind::Older(_) if is_wal && files.contains_key(&case.path) => return 0,
         // No crash destroys a header, so this corruption cannot pass as a torn tail.
-        DamageKind::Fill { at: 0, .. } => return oracle.durable(),
-        DamageKind::Fill { at, size, .. }
-        | DamageKind::Twin { at, size }
-        | DamageKind::Moved { to: at, size, .. } => at + size,
+        CorruptionKind::Fill { at: 0, .. } => return oracle.durable(),
+        CorruptionKind::Fill { at, size, .. }
+        | CorruptionKind::Twin { at, size }
+        | CorruptionKind::Moved { to: at, size, .. } => at + size,
         _ => return oracle.acknowledged(),
     };
     let used = files.get(&case.path).map_or(0, |bytes| used_len(bytes));
-    if is_log && end + last_frame > used { 0 } else { oracle.durable() }
+    if is_wal && end + last_frame > used { 0 } else { oracle.durable() }
 }
 
 /// The current manifest.
@@ -279,9 +279,9 @@ fn promises(disk: &SimVfs, files: &StoreFiles) -> Result<BTreeMap<PathBuf, u64>,
     let file = expect_ok("opening the manifest", disk.open(path, Access::Read))?;
     let totals = read_manifest::<Error>(&*file, &FileExpectation::default(), &mut |_| Ok(()));
     let state = expect_ok("reading the manifest", totals)?.state;
-    let ended = state.logs.iter().filter_map(|(number, log)| Some((*number, log.end?)));
+    let ended = state.logs.iter().filter_map(|(number, wal)| Some((*number, wal.end?)));
     let mut promises = BTreeMap::new();
-    for (number, end) in ended.chain(state.log_synced) {
+    for (number, end) in ended.chain(state.wal_synced) {
         let promise: &mut u64 =
             promises.entry(path.with_file_name(format!("{number}.wal"))).or_default();
         *promise = end.max(*promise);
@@ -289,7 +289,7 @@ fn promises(disk: &SimVfs, files: &StoreFiles) -> Result<BTreeMap<PathBuf, u64>,
     Ok(promises)
 }
 
-pub(super) fn is_log(path: &Path) -> bool {
+pub(super) fn is_wal(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "wal")
 }
 
@@ -418,7 +418,7 @@ mod tests {
             let base = BaseStore::new(&setup, seed % 2 == 1)?;
             for case in base.sampled.iter().step_by(by_tier(5, 1)) {
                 let image = base.disk.kill();
-                kinds::damage(&image, case, &base.older, &base.twin)?;
+                kinds::corruption(&image, case, &base.older, &base.twin)?;
 
                 let mut found = Vec::<Finding>::new();
                 let checked = check::<Error>(
@@ -426,7 +426,7 @@ mod tests {
                     Path::new(DIR),
                     &CheckOptions::default(),
                     &mut |finding| {
-                        if finding.severity() == Severity::Damage {
+                        if finding.severity() == Severity::Corruption {
                             found.push(finding);
                         }
                         Ok(())
@@ -441,7 +441,7 @@ mod tests {
                 let agree = match &opened {
                     Ok(db) if is_intact => db.everything().all(|pair| pair.is_ok()),
                     Ok(_) => !found.iter().any(is_read),
-                    Err(Error::Corruption(damage)) => code_of(&image, damage)
+                    Err(Error::Corruption(corruption)) => code_of(&image, corruption)
                         .is_some_and(|code| found.iter().any(|it| it.code == code)),
                     Err(_) => !is_intact,
                 };
@@ -464,7 +464,7 @@ mod tests {
     /// every kind of response occurs.
     #[test]
     fn corruption_is_never_mistaken_for_a_crash() {
-        let mut all = DamageCounts::default();
+        let mut all = CorruptionCounts::default();
         for seed in 0..by_tier(1, 12) {
             let setup = setup(seed);
             match sweep(&setup, false) {
@@ -474,7 +474,7 @@ mod tests {
         }
         let all = all.sum();
         println!("{all:?}");
-        assert!(all.refused > all.damages / 2, "{all:?}");
+        assert!(all.refused > all.corruptions / 2, "{all:?}");
         assert!(
             all.on_read > by_tier(0, 100) && all.as_tail > 0 && all.harmless > by_tier(0, 10),
             "{all:?}"

@@ -7,7 +7,7 @@
 //! - after a subsequent kill or power failure, the store opens and holds all guaranteed data.
 
 use super::artifact::{Artifact, FaultScenario};
-use super::damage::{is_log, used_len};
+use super::damage::{is_wal, used_len};
 use super::power::{self, PowerCounts};
 use crate::format::header::HEADER_SIZE;
 use crate::lab::model::counts::counts;
@@ -177,7 +177,7 @@ struct FaultyRun<'s> {
     checkpoints: u64,
     counts: FaultCounts,
     /// The content of the WAL files when the current handle was opened.
-    logs: StoreFiles,
+    wals: StoreFiles,
     /// Whether the next open must report an unclean shutdown, because the previous handle had a
     /// failure.
     expects_unclean: bool,
@@ -201,7 +201,7 @@ impl<'s> FaultyRun<'s> {
             snapshots: Vec::new(),
             checkpoints: 0,
             counts: FaultCounts::default(),
-            logs: StoreFiles::new(),
+            wals: StoreFiles::new(),
             expects_unclean: false,
             was_unclean: false,
             disables_wal_retention: false,
@@ -246,7 +246,7 @@ impl<'s> FaultyRun<'s> {
         let found = "a clean shutdown recorded after a failure";
         ensure(!(self.expects_unclean && is_clean), "an unclean shutdown", found)?;
         self.expects_unclean = false;
-        self.logs = self.logs();
+        self.wals = self.wals();
 
         let recovered_seqno = db.recovery().last_seqno.0;
         let oracle = &mut self.oracle;
@@ -326,14 +326,14 @@ impl<'s> FaultyRun<'s> {
     /// Whether the current handle changed any WAL. If it did not, the WAL still records the
     /// previous handle's clean close.
     fn has_written(&self) -> bool {
-        self.logs() != self.logs
+        self.wals() != self.wals
     }
 
     /// Returns the WALs without their trailing zeros, because growing a WAL does not change its
     /// meaning. Omits WALs that have only a header.
-    fn logs(&self) -> StoreFiles {
+    fn wals(&self) -> StoreFiles {
         let mut files = store_files(&self.sim);
-        files.retain(|path, _| path.starts_with(DIR) && is_log(path));
+        files.retain(|path, _| path.starts_with(DIR) && is_wal(path));
         for bytes in files.values_mut() {
             bytes.truncate(used_len(bytes));
         }

@@ -109,7 +109,7 @@ fn fails(cause: &FaultScenario, setup: &TestCase) -> Option<Artifact> {
             faults::sweep(setup, place, (fault.times, fault.error)).err()
         }
         // Try the sampled corruptions first, because flipping every bit takes seconds.
-        FaultScenario::Damage { .. } => {
+        FaultScenario::Corruption { .. } => {
             damage::sweep(setup, /* every_bit */ false)
                 .and_then(|_| damage::sweep(setup, /* every_bit */ true))
                 .err()

@@ -351,17 +351,17 @@ fn check_corruption_rejected(
     let Ok(text) = before.read_file(&current) else { return Ok(()) };
     let manifest =
         Path::new(DIR).join(String::from_utf8_lossy(&text[..text.len().min(15)]).as_ref());
-    let damaged = before.kill();
+    let corrupt = before.kill();
     let target = if key & 1 == 0 { current } else { manifest };
     let place = key >> 8;
-    let flipped = damaged.corrupt(&target, |bytes| {
+    let flipped = corrupt.corrupt(&target, |bytes| {
         let count = bytes.len().min(64) as u64;
         bytes[(place % count) as usize] ^= 1 << ((place >> 32) % 8);
     });
     expect_ok("flipping a bit", flipped)?;
 
-    let due = store_files(&damaged);
-    let options = setup.shape.on(damaged.clone(), &InlineRuntime::new(CHECK_SEED));
+    let due = store_files(&corrupt);
+    let options = setup.shape.on(corrupt.clone(), &InlineRuntime::new(CHECK_SEED));
     let (is_refused, found) = match options.open(DIR) {
         Err(error) => (matches!(error, Error::Corruption(_)), error.to_string()),
         Ok(_) => {
@@ -369,7 +369,7 @@ fn check_corruption_rejected(
         }
     };
     ensure(is_refused, "the open to fail with a corruption error", found)?;
-    ensure(store_files(&damaged) == due, "unchanged files after a failed open", "changed files")?;
+    ensure(store_files(&corrupt) == due, "unchanged files after a failed open", "changed files")?;
     counts.refused += 1;
     Ok(())
 }

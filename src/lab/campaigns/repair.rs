@@ -25,7 +25,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::artifact::{Artifact, FaultScenario};
-use super::damage::kinds::{self, DamageKind, DamagedFile};
+use super::damage::kinds::{self, CorruptFile, CorruptionKind};
 use super::damage::{self, extents};
 use crate::format::batch::TIME_KEY;
 use crate::format::keyspace::Keyspace;
@@ -220,7 +220,7 @@ fn is_metadata(path: &Path) -> bool {
 
 impl DiskImage {
     /// Chooses one to three files to corrupt. Deleting all manifests counts as one file.
-    fn cases(&self, files: &StoreFiles, rng: &mut SeededRng) -> Vec<DamagedFile> {
+    fn cases(&self, files: &StoreFiles, rng: &mut SeededRng) -> Vec<CorruptFile> {
         let mut cases = Vec::new();
         let mut paths: Vec<&PathBuf> = files.keys().collect();
         let count = 1 + rng.below(3) as usize;
@@ -228,7 +228,7 @@ impl DiskImage {
             let manifests =
                 paths.extract_if(.., |path| is_metadata(path) && !path.ends_with("CURRENT"));
             let gone =
-                |path: &PathBuf| DamagedFile { path: path.clone(), kind: DamageKind::Missing };
+                |path: &PathBuf| CorruptFile { path: path.clone(), kind: CorruptionKind::Missing };
             cases.extend(manifests.map(gone));
         }
         let first = usize::from(!cases.is_empty());
@@ -236,19 +236,19 @@ impl DiskImage {
             let path = paths.swap_remove(rng.below(paths.len() as u64) as usize);
             let mut kinds = kinds::sample_kinds(path, &files[path], &self.older, rng);
             let kind = kinds.swap_remove(rng.below(kinds.len() as u64) as usize);
-            cases.push(DamagedFile { path: path.clone(), kind });
+            cases.push(CorruptFile { path: path.clone(), kind });
         }
         cases
     }
 }
 
 /// Returns the corruption of the case with this number.
-fn damaged_files(
+fn corrupt_files(
     setup: &TestCase,
     image: &DiskImage,
     files: &StoreFiles,
     case: u64,
-) -> Vec<DamagedFile> {
+) -> Vec<CorruptFile> {
     let mut rng = SeededRng::new(setup.seed ^ case << 32, 0xda3a);
     if case >= ACCIDENTS_PER_IMAGE {
         let index = (case % ACCIDENTS_PER_IMAGE) as usize;
@@ -277,10 +277,10 @@ fn run_case(
         return Ok(());
     }
 
-    let cases = damaged_files(setup, image, &files, case);
+    let cases = corrupt_files(setup, image, &files, case);
     let disk = image.disk.kill();
     for case in &cases {
-        kinds::damage(&disk, case, &image.older, &StoreFiles::new())?;
+        kinds::corruption(&disk, case, &image.older, &StoreFiles::new())?;
     }
     if store_files(&disk) == files {
         return Ok(());
@@ -295,7 +295,7 @@ fn run_case(
     let only_metadata = cases.iter().all(|case| is_metadata(&case.path))
         || accidents::spares_closed_store(case, &cases, &files);
     let name_cases = |broken: Violation| {
-        let cases: Vec<String> = cases.iter().map(DamagedFile::to_string).collect();
+        let cases: Vec<String> = cases.iter().map(CorruptFile::to_string).collect();
         Violation::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
     };
     check_repair(setup, &disk, &image.oracle, floor, only_metadata, &mut counts.repairs)
@@ -426,14 +426,14 @@ mod tests {
     struct Situation {
         image: DiskImage,
         files: StoreFiles,
-        damaged: Vec<DamagedFile>,
+        corrupt: Vec<CorruptFile>,
     }
 
     fn situation(setup: &TestCase, case: u64) -> Situation {
         let image = disk_images(setup).unwrap().swap_remove((case / CASES_PER_IMAGE) as usize);
         let files = store_files(&image.disk);
-        let damaged = damaged_files(setup, &image, &files, case);
-        Situation { image, files, damaged }
+        let corrupt = corrupt_files(setup, &image, &files, case);
+        Situation { image, files, corrupt }
     }
 
     /// Whether any edit of the current manifest passes a test, which also gets the state before it.
@@ -461,7 +461,7 @@ mod tests {
     fn a_repair_replays_a_live_wal_that_is_older_than_a_dropped_one() {
         let setup = TestCase::churning(291);
         let keeps_older_wal = |_: &State, edit: &Edit| {
-            edit.logs_added.iter().any(|log| Some(log.number) <= edit.logs_dropped_upto)
+            edit.logs_added.iter().any(|wal| Some(wal.number) <= edit.wals_dropped_upto)
         };
         assert!(disk_images(&setup).unwrap().iter().any(|it| has_edit(&it.disk, keeps_older_wal)));
 
@@ -474,14 +474,14 @@ mod tests {
     #[test]
     fn a_replaced_table_may_have_old_values_if_a_wal_is_reported_as_lost() {
         let setup = TestCase::churning(706);
-        let Situation { image, damaged, .. } = situation(&setup, 4);
+        let Situation { image, corrupt, .. } = situation(&setup, 4);
         let states = image.backups.iter().filter_map(|backup| backup.state.as_ref());
         let mut saved =
             states.flat_map(State::tables).map(|(_, table)| filename::table(table.number));
-        assert!(saved.any(|name| damaged.iter().any(|it| it.path.ends_with(&name))), "{damaged:?}");
+        assert!(saved.any(|name| corrupt.iter().any(|it| it.path.ends_with(&name))), "{corrupt:?}");
         assert!(
-            damaged.iter().any(|it| it.path.extension() == Some("wal".as_ref())),
-            "{damaged:?}"
+            corrupt.iter().any(|it| it.path.extension() == Some("wal".as_ref())),
+            "{corrupt:?}"
         );
 
         assert_eq!(run(&setup, 4), Ok(()));
@@ -491,11 +491,11 @@ mod tests {
     #[test]
     fn a_corrupt_last_frame_of_a_series_counts_as_a_torn_tail() {
         let setup = TestCase::churning(374);
-        let Situation { image, files, damaged } = situation(&setup, 59);
+        let Situation { image, files, corrupt } = situation(&setup, 59);
         let floor = |file, frame_size| damage::min_batches(file, frame_size, &files, &image.oracle);
         let needs_large_frame =
             |file| floor(file, SERIES_FRAME_SIZE_MAX) < floor(file, FRAME_SIZE_MAX);
-        assert!(damaged.iter().any(needs_large_frame), "{damaged:?}");
+        assert!(corrupt.iter().any(needs_large_frame), "{corrupt:?}");
 
         assert_eq!(run(&setup, 59), Ok(()));
     }
@@ -505,7 +505,7 @@ mod tests {
     #[test]
     fn an_old_value_does_not_outlive_the_expired_value_that_hid_it() {
         let setup = TestCase::churning(479);
-        let Situation { image, files, damaged } = situation(&setup, 53);
+        let Situation { image, files, corrupt } = situation(&setup, 53);
         let leaves_expiring_input = |state: &State, edit: &Edit| {
             let mut inputs = edit.tables_removed.iter().filter_map(|(_, it)| state.tree.table(*it));
             edit.reason == crate::format::edit::Reason::Compaction
@@ -515,7 +515,7 @@ mod tests {
                 })
         };
         assert!(has_edit(&image.disk, leaves_expiring_input));
-        assert!(damaged.iter().any(|it| is_metadata(&it.path)), "{damaged:?}");
+        assert!(corrupt.iter().any(|it| is_metadata(&it.path)), "{corrupt:?}");
 
         assert_eq!(run(&setup, 53), Ok(()));
     }

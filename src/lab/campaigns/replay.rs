@@ -18,7 +18,7 @@ impl Artifact {
             FaultScenario::Faults { fault } => {
                 catch_panic(|| faults::run(setup, fault), |it| it).map(drop)
             }
-            FaultScenario::Damage { case } => damage::run(setup, *case),
+            FaultScenario::Corruption { case } => damage::run(setup, *case),
             FaultScenario::Repair { case } => repair::run(setup, *case),
             FaultScenario::Metamorphic { variant } => metamorphic::run(setup, *variant).map(drop),
             FaultScenario::Mixed {} => mixed::again(setup).map_err(|now| now.broken),

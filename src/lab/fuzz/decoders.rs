@@ -4,7 +4,7 @@ use super::seal;
 use crate::format::batch::{self, WriteBatch};
 use crate::format::block::{self, Block};
 use crate::format::bloom_filter::{self, Filter};
-use crate::format::edit::{DroppedLog, Edit, IngestId, PastTree};
+use crate::format::edit::{DroppedWal, Edit, IngestId, PastTree};
 use crate::format::filename;
 use crate::format::frame::{
     self, BatchPayload, ClosePayload, Decoded, EndPayload, GapPayload, MarkPayload,
@@ -78,10 +78,10 @@ pub(super) fn batch(bytes: &[u8]) {
 }
 
 pub(super) fn edit(bytes: &[u8]) {
-    if let Some(logs) = DroppedLog::decode_all(bytes) {
+    if let Some(wals) = DroppedWal::decode_all(bytes) {
         let mut again = Vec::new();
-        DroppedLog::encode_all(&logs, &mut again);
-        assert_eq!(DroppedLog::decode_all(&again), Some(logs));
+        DroppedWal::encode_all(&wals, &mut again);
+        assert_eq!(DroppedWal::decode_all(&again), Some(wals));
     }
 
     if let Some(trees) = PastTree::decode_all(bytes) {

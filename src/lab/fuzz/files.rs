@@ -16,7 +16,7 @@ use crate::inspect::manifest::history::ManifestHistory;
 use crate::inspect::manifest::read_manifest;
 use crate::inspect::manifest::summary::Summary;
 use crate::inspect::table::{self, Histogram, PartName};
-use crate::inspect::wal::{LogItem, read_log};
+use crate::inspect::wal::{WalItem, read_wal};
 use crate::inspect::{identify, salvage};
 use crate::table::{Table, TableIter};
 use crate::types::{FileId, FileNumber, SeqNo};
@@ -29,10 +29,10 @@ const PATH: &str = "/hostile/000003.any";
 /// How many of an SSTable's keys are looked up.
 const KEYS_MAX: usize = 16;
 
-pub(super) fn log(bytes: &[u8]) {
+pub(super) fn wal(bytes: &[u8]) {
     with_raw_and_sealed(bytes, &|_, file| {
         for expect in expectations(bytes.len() as u64) {
-            let _ = read_log(&**file, &expect, &mut |item: LogItem<'_>| {
+            let _ = read_wal(&**file, &expect, &mut |item: WalItem<'_>| {
                 let _ = item.extent();
                 let _ = item.finding().map(ToString::to_string);
                 Ok::<(), Error>(())
@@ -42,7 +42,7 @@ pub(super) fn log(bytes: &[u8]) {
         }
 
         let mut follower = Follower::begin(&**file, &FileExpectation::default());
-        let mut ignore = |_: LogItem<'_>| Ok::<(), Error>(());
+        let mut ignore = |_: WalItem<'_>| Ok::<(), Error>(());
         if follower.poll(&mut ignore).is_ok() {
             let _ = follower.finish(&mut ignore);
         }

@@ -36,7 +36,7 @@ const FILE_SIZE_MAX: usize = 1 << 16;
 
 /// Returns a store from `fixtures/v1`, corrupted according to the input. The first byte selects the
 /// store and whether to correct the checksums at the end. The remaining bytes encode the mutations.
-pub(super) fn damaged(bytes: &[u8]) -> FuzzFiles {
+pub(super) fn corrupt(bytes: &[u8]) -> FuzzFiles {
     let mut input = Input(bytes);
     let first = input.u8();
     let store = STORES[usize::from(first) % STORES.len()];

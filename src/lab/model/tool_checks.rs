@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::oracle::{Pairs, Violation, ensure, expect_ok, first_difference};
-use crate::KeyInterval;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff, side};
@@ -13,7 +12,7 @@ use crate::inspect::find::{FindItem, KeyQuery, VersionFate, find};
 use crate::inspect::inventory::StoreView;
 use crate::inspect::versions::VersionQuery;
 use crate::vfs::Vfs;
-use crate::{Error, Keyspace};
+use crate::{Error, KeyInterval, Keyspace};
 
 /// Checks the output of `check`, `diff`, `find` and `du` against the store's expected content. The
 /// store must not be written to meanwhile.
@@ -64,7 +63,7 @@ pub(super) fn check_tools(
     )?;
 
     let entries = usage(vfs, dir, now_ms)?;
-    let live = entries.live_in_tables + entries.live_in_logs;
+    let live = entries.live_in_tables + entries.live_in_wals;
     let found = format_args!("{live}, according to `du`");
     ensure(live == count as u64, format_args!("{count} live values"), found)
 }
@@ -87,8 +86,8 @@ pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pa
         Ok::<(), Error>(())
     });
     expect_ok("`diff`", done)?;
-    let damaged = totals.damaged;
-    ensure(damaged == 0, "no corruption", format_args!("{damaged} findings, according to `diff`"))?;
+    let corrupt = totals.corrupt;
+    ensure(corrupt == 0, "no corruption", format_args!("{corrupt} findings, according to `diff`"))?;
     Ok(pairs)
 }
 
@@ -97,18 +96,18 @@ pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pa
 /// # Errors
 /// The first finding.
 pub(crate) fn ensure_intact(vfs: &dyn Vfs, dir: &Path) -> Result<(), Violation> {
-    let damage = expect_ok("`check`", damage_in(vfs, dir))?;
-    match damage {
+    let corruption = expect_ok("`check`", corruption_in(vfs, dir))?;
+    match corruption {
         Some(found) => Err(Violation::new("an intact store", found)),
         None => Ok(()),
     }
 }
 
 /// Returns the first corruption that `check` finds, or else the first file that it cannot read.
-pub(crate) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<String>> {
+pub(crate) fn corruption_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<String>> {
     let mut first = None;
     let report = check(vfs, dir, &CheckOptions::default(), &mut |finding| {
-        if finding.is_damage() {
+        if finding.is_corruption() {
             first.get_or_insert_with(|| finding.to_string());
         }
         Ok::<(), Error>(())
@@ -120,7 +119,7 @@ pub(crate) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<Strin
 /// The entry counts that `du` reports.
 pub(super) struct EntryCounts {
     pub(super) live_in_tables: u64,
-    pub(super) live_in_logs: u64,
+    pub(super) live_in_wals: u64,
     /// Obsolete versions in SSTables.
     pub(super) shadowed: u64,
     /// Tombstones in SSTables.
@@ -137,7 +136,7 @@ pub(super) fn usage(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<EntryCount
     let du = expect_ok("`du`", du(vfs, &view, None, query, &mut |_| Ok::<(), Error>(())))?;
     Ok(EntryCounts {
         live_in_tables: du.sums.of(ByteUse::Live).count,
-        live_in_logs: du.sums.of(ByteUse::LogLive).count,
+        live_in_wals: du.sums.of(ByteUse::WalLive).count,
         shadowed: du.sums.of(ByteUse::Shadowed).count,
         tombstones: du.sums.of(ByteUse::Tombstones).count,
     })

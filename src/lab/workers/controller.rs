@@ -545,7 +545,7 @@ impl RecoveryCheck<'_> {
         let acknowledged = acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64;
         if self.expected.origin() == StoreOrigin::New {
             self.check_reopen(db)?;
-            if let Some(what) = tool_checks::damage_in(&OsVfs, &self.test_dir.copy())? {
+            if let Some(what) = tool_checks::corruption_in(&OsVfs, &self.test_dir.copy())? {
                 let expected = "a store in which `check` finds no corruption";
                 return Err(violated(Violation::new(expected, what)));
             }

@@ -348,7 +348,7 @@ mod tests {
         copy.close().unwrap();
 
         assert_eq!(
-            crate::lab::model::tool_checks::damage_in(&OsVfs, &test_dir.copy()).unwrap(),
+            crate::lab::model::tool_checks::corruption_in(&OsVfs, &test_dir.copy()).unwrap(),
             None
         );
         assert_eq!(db.get("a").unwrap().as_deref(), Some(&b"1"[..]));

@@ -20,16 +20,16 @@ fn header() -> Header {
 }
 
 /// A WAL under construction.
-struct Log {
+struct Wal {
     file: Arc<MemoryFile>,
     writer: Writer,
 }
 
-impl Log {
-    fn new() -> Log {
+impl Wal {
+    fn new() -> Wal {
         let file = Arc::new(MemoryFile::new(header().encode().to_vec()));
         let writer = Writer::new(file.clone(), ID, HEADER_SIZE as u64);
-        Log { file, writer }
+        Wal { file, writer }
     }
 
     fn push(&mut self, kind: FrameKind, synced_upto: u64, payload: &[u8]) -> u64 {
@@ -40,11 +40,11 @@ impl Log {
 
     /// Appends `copies` copies of a close frame.
     fn close(&mut self, copies: usize) {
-        let log_end = self.writer.end();
+        let wal_end = self.writer.end();
         let manifest = FileNumber(5);
-        let close = ClosePayload { log_end, manifest, manifest_synced: 400 };
+        let close = ClosePayload { wal_end, manifest, manifest_synced: 400 };
         for _ in 0..copies {
-            self.push(FrameKind::Close, log_end, &close.encode());
+            self.push(FrameKind::Close, wal_end, &close.encode());
         }
     }
 
@@ -65,16 +65,16 @@ impl Log {
 }
 
 /// A WAL with batches, a sync mark frame, a gap frame and a clean close.
-fn mixed() -> Log {
-    let mut log = Log::new();
-    log.push(FrameKind::Batch, 0, b"first batch");
-    log.push(FrameKind::Batch, 0, &[0; 40]);
-    let end = log.end();
-    log.push(FrameKind::Mark, end, &MARK.encode());
-    log.push(FrameKind::Batch, end, b"");
-    log.push(FrameKind::Gap, 0, &[7; 16]);
-    log.close(2);
-    log
+fn mixed() -> Wal {
+    let mut wal = Wal::new();
+    wal.push(FrameKind::Batch, 0, b"first batch");
+    wal.push(FrameKind::Batch, 0, &[0; 40]);
+    let end = wal.end();
+    wal.push(FrameKind::Mark, end, &MARK.encode());
+    wal.push(FrameKind::Batch, end, b"");
+    wal.push(FrameKind::Gap, 0, &[7; 16]);
+    wal.close(2);
+    wal
 }
 
 /// Offset, kind and payload of each frame.
@@ -98,9 +98,9 @@ fn scan(bytes: &[u8]) -> LogScan {
 
 /// Checks every field that a scan reports for an intact WAL.
 #[test]
-fn an_intact_log_is_summed_up() {
-    let log = mixed();
-    let bytes = log.allocated(1000);
+fn an_intact_wal_is_summed_up() {
+    let wal = mixed();
+    let bytes = wal.allocated(1000);
     let (scan, frames) = try_scan(&bytes, None).unwrap();
     let kinds: Vec<FrameKind> = frames.iter().map(|(_, kind, _)| *kind).collect();
     use FrameKind::{Batch, Close, Gap, Mark};
@@ -108,27 +108,27 @@ fn an_intact_log_is_summed_up() {
     assert_eq!(frames[0], (64, Batch, b"first batch".to_vec()));
     assert_eq!(frames[1].0, 64 + 40);
 
-    let log_end = frames[5].0;
+    let wal_end = frames[5].0;
     let expected = LogScan {
         header: header(),
         size: 1000,
-        valid_end: log.end(),
+        valid_end: wal.end(),
         records: 7,
-        promised: log_end,
+        promised: wal_end,
         manifest_promise: Some((FileNumber(5), 400)),
-        closed: Some(ClosePayload { log_end, manifest: FileNumber(5), manifest_synced: 400 }),
+        closed: Some(ClosePayload { wal_end, manifest: FileNumber(5), manifest_synced: 400 }),
         ended: false,
         first_bad: None,
     };
     assert_eq!(scan, expected);
-    assert_eq!(try_scan(&log.bytes(), None).unwrap().0, LogScan { size: log.end(), ..expected });
+    assert_eq!(try_scan(&wal.bytes(), None).unwrap().0, LogScan { size: wal.end(), ..expected });
 }
 
 /// Flips every bit of a WAL: header, frames and unused space. Each flip is detected and located. It
 /// invalidates its own frame but no earlier frame, and the synced offsets in later frames are still
 /// found.
 #[test]
-fn every_flipped_bit_of_a_log_is_noticed() {
+fn every_flipped_bit_of_a_wal_is_noticed() {
     let bytes = mixed().allocated(600);
     let (whole, frames) = try_scan(&bytes, None).unwrap();
     for bit in 0..bytes.len() * 8 {
@@ -163,12 +163,12 @@ fn every_flipped_bit_of_a_log_is_noticed() {
 /// mistaken for a flipped bit. Only a truncation between two frames shows no bad region, and even
 /// then the WAL is not reported as closed.
 #[test]
-fn a_truncated_log_keeps_its_complete_frames() {
-    let log = mixed();
-    let bytes = log.bytes();
+fn a_truncated_wal_keeps_its_complete_frames() {
+    let wal = mixed();
+    let bytes = wal.bytes();
     let (_, frames) = try_scan(&bytes, None).unwrap();
     let mut starts: Vec<u64> = frames.iter().map(|(offset, ..)| *offset).collect();
-    starts.push(log.end());
+    starts.push(wal.end());
 
     for cut in 0..bytes.len() {
         if cut < HEADER_SIZE {
@@ -212,11 +212,11 @@ fn a_tail_of_zeros_is_never_a_flipped_bit() {
 /// before the corrupt frame, and all other frames are still found.
 #[test]
 fn one_bad_byte_costs_one_record_of_three_thousand() {
-    let mut log = Log::new();
+    let mut wal = Wal::new();
     let offsets: Vec<u64> = (0..3000u32)
-        .map(|i| log.push(FrameKind::Batch, 0, &i.to_le_bytes().repeat(1 + i as usize % 97)))
+        .map(|i| wal.push(FrameKind::Batch, 0, &i.to_le_bytes().repeat(1 + i as usize % 97)))
         .collect();
-    let bytes = log.allocated(1 << 20);
+    let bytes = wal.allocated(1 << 20);
 
     for place in [0, 1, 1500, 2998, 2999] {
         for at in [0, 2, 5, 30] {
@@ -243,20 +243,20 @@ fn one_bad_byte_costs_one_record_of_three_thousand() {
 /// only zeros after them.
 #[test]
 fn only_an_intact_pair_of_close_frames_closes() {
-    let mut one = Log::new();
+    let mut one = Wal::new();
     one.push(FrameKind::Batch, 0, b"x");
     one.close(1);
     assert_eq!(scan(&one.allocated(500)).closed, None);
     assert_eq!(scan(&one.allocated(500)).first_bad, None);
 
-    let mut reopened = Log::new();
+    let mut reopened = Wal::new();
     reopened.close(2);
     assert!(scan(&reopened.bytes()).closed.is_some());
     reopened.push(FrameKind::Batch, 0, b"appended after the close");
     assert_eq!(scan(&reopened.allocated(500)).closed, None);
     reopened.close(2);
     let closed = scan(&reopened.allocated(500)).closed.unwrap();
-    assert_eq!(closed.log_end, reopened.end() - 112);
+    assert_eq!(closed.wal_end, reopened.end() - 112);
     reopened.push(FrameKind::Mark, 0, &MARK.encode());
     assert_eq!(scan(&reopened.bytes()).closed, None);
 
@@ -269,27 +269,27 @@ fn only_an_intact_pair_of_close_frames_closes() {
 /// Two consecutive close frames with different payloads are not a pair.
 #[test]
 fn two_halves_of_different_closes_are_not_a_pair() {
-    let mut log = Log::new();
+    let mut wal = Wal::new();
     let manifest = FileNumber(5);
-    let close = ClosePayload { log_end: log.end(), manifest, manifest_synced: 400 };
-    log.push(FrameKind::Close, 0, &close.encode());
+    let close = ClosePayload { wal_end: wal.end(), manifest, manifest_synced: 400 };
+    wal.push(FrameKind::Close, 0, &close.encode());
     let other = ClosePayload { manifest_synced: 500, ..close };
-    log.push(FrameKind::Close, 0, &other.encode());
-    assert_eq!(scan(&log.bytes()).closed, None);
+    wal.push(FrameKind::Close, 0, &other.encode());
+    assert_eq!(scan(&wal.bytes()).closed, None);
 }
 
 /// A WAL is reported as ended only if the end frame is its last frame.
 #[test]
-fn a_rotated_log_ends_with_an_end_frame() {
-    let mut log = Log::new();
-    log.push(FrameKind::Batch, 0, b"x");
-    let log_end = log.end();
-    log.push(FrameKind::End, log_end, &EndPayload { log_end }.encode());
-    let found = scan(&log.allocated(300));
+fn a_rotated_wal_ends_with_an_end_frame() {
+    let mut wal = Wal::new();
+    wal.push(FrameKind::Batch, 0, b"x");
+    let wal_end = wal.end();
+    wal.push(FrameKind::End, wal_end, &EndPayload { wal_end }.encode());
+    let found = scan(&wal.allocated(300));
     assert!(found.ended);
-    assert_eq!(found.promised, log_end);
-    log.push(FrameKind::Batch, 0, b"y");
-    assert!(!scan(&log.bytes()).ended);
+    assert_eq!(found.promised, wal_end);
+    wal.push(FrameKind::Batch, 0, b"y");
+    assert!(!scan(&wal.bytes()).ended);
 }
 
 /// An intact frame whose payload contradicts its offset or has the wrong size is corruption, even
@@ -298,7 +298,7 @@ fn a_rotated_log_ends_with_an_end_frame() {
 fn intact_frames_with_invalid_payloads_are_corruption() {
     let cases: [(FrameKind, Vec<u8>); 5] = [
         (FrameKind::Mark, vec![0; 15]),
-        (FrameKind::End, EndPayload { log_end: 63 }.encode().to_vec()),
+        (FrameKind::End, EndPayload { wal_end: 63 }.encode().to_vec()),
         (FrameKind::Close, [&66u64.to_le_bytes()[..], &[0; 16]].concat()),
         (FrameKind::Close, vec![0xff; 24]),
         (FrameKind::Close, vec![0; 23]),
@@ -306,10 +306,10 @@ fn intact_frames_with_invalid_payloads_are_corruption() {
 
     for (kind, payload) in cases {
         for bad_before in [false, true] {
-            let mut log = Log::new();
-            log.push(FrameKind::Batch, 0, b"x");
-            let offset = log.push(kind, 0, &payload);
-            let mut bytes = log.bytes();
+            let mut wal = Wal::new();
+            wal.push(FrameKind::Batch, 0, b"x");
+            let offset = wal.push(kind, 0, &payload);
+            let mut bytes = wal.bytes();
             if bad_before {
                 bytes[64] = 0;
             }
@@ -325,14 +325,14 @@ fn intact_frames_with_invalid_payloads_are_corruption() {
 /// offset of the newest manifest, even if an older manifest has a larger offset.
 #[test]
 fn promises_after_bad_regions_are_collected() {
-    let mut log = Log::new();
-    let first = log.push(FrameKind::Batch, 0, b"to be destroyed");
-    log.push(FrameKind::Mark, first, &MARK.encode());
-    let second = log.push(FrameKind::Batch, 0, b"to be destroyed");
+    let mut wal = Wal::new();
+    let first = wal.push(FrameKind::Batch, 0, b"to be destroyed");
+    wal.push(FrameKind::Mark, first, &MARK.encode());
+    let second = wal.push(FrameKind::Batch, 0, b"to be destroyed");
     let newer = MarkPayload { manifest: FileNumber(9), manifest_synced: 100 };
-    log.push(FrameKind::Mark, second, &newer.encode());
-    log.push(FrameKind::Mark, first, &MARK.encode());
-    let mut bytes = log.bytes();
+    wal.push(FrameKind::Mark, second, &newer.encode());
+    wal.push(FrameKind::Mark, first, &MARK.encode());
+    let mut bytes = wal.bytes();
 
     bytes[first as usize..][..30].fill(0);
     bytes[second as usize..][..30].fill(0xff);
@@ -342,24 +342,24 @@ fn promises_after_bad_regions_are_collected() {
     assert_eq!(scan.promised, second);
     assert_eq!(scan.manifest_promise, Some((FileNumber(9), 100)));
     let bad = scan.first_bad.unwrap();
-    assert_eq!((bad.frames_after, bad.bytes), (3, log.end() - first));
+    assert_eq!((bad.frames_after, bad.bytes), (3, wal.end() - first));
     assert!(bad.detail.contains("zeros, and then data"), "{}", bad.detail);
 }
 
 /// An intact frame from another file, or from another offset of this file, is never replayed.
 #[test]
 fn foreign_and_misplaced_frames_are_not_replayed() {
-    let mut log = Log::new();
-    log.push(FrameKind::Batch, 0, &[1; 79]);
-    log.push(FrameKind::Batch, 0, &[2; 79]);
-    log.push(FrameKind::Batch, 0, &[3; 79]);
-    let mut moved = log.bytes();
+    let mut wal = Wal::new();
+    wal.push(FrameKind::Batch, 0, &[1; 79]);
+    wal.push(FrameKind::Batch, 0, &[2; 79]);
+    wal.push(FrameKind::Batch, 0, &[3; 79]);
+    let mut moved = wal.bytes();
     moved.copy_within(64..168, 168);
     let found = scan(&moved);
     assert_eq!(found.records, 1);
     assert_eq!(found.first_bad.unwrap().frames_after, 1);
 
-    let mut foreign = log.bytes();
+    let mut foreign = wal.bytes();
     let mut frame = Vec::new();
     frame::encode(&mut frame, FileId(1), 168, FrameKind::Batch, 0, &[&[2; 79]]);
     foreign[168..272].copy_from_slice(&frame);
@@ -369,13 +369,13 @@ fn foreign_and_misplaced_frames_are_not_replayed() {
 /// Bytes inside a corrupt payload are treated as payload, even if they are a valid frame for this
 /// file and offset.
 #[test]
-fn a_frame_inside_a_damaged_payload_is_not_a_frame() {
+fn a_frame_inside_a_corrupt_payload_is_not_a_frame() {
     let mut inner = Vec::new();
     frame::encode(&mut inner, ID, 64 + FRAME_HEADER_SIZE as u64, FrameKind::Batch, 64, &[b"inner"]);
-    let mut log = Log::new();
-    log.push(FrameKind::Batch, 0, &[&inner[..], &[1; 9]].concat());
-    log.push(FrameKind::Batch, 0, b"behind");
-    let mut bytes = log.bytes();
+    let mut wal = Wal::new();
+    wal.push(FrameKind::Batch, 0, &[&inner[..], &[1; 9]].concat());
+    wal.push(FrameKind::Batch, 0, b"behind");
+    let mut bytes = wal.bytes();
     bytes[64 + 24 + inner.len()] = 0xaa;
     let scan = scan(&bytes);
     assert_eq!((scan.first_bad.unwrap().frames_after, scan.promised), (1, 0));
@@ -384,15 +384,15 @@ fn a_frame_inside_a_damaged_payload_is_not_a_frame() {
 /// Trailing zeros are unused space, and trailing `0xff` bytes are a bad region. Neither is a frame.
 #[test]
 fn fills_are_not_frames() {
-    let mut log = Log::new();
-    log.push(FrameKind::Batch, 0, b"x");
-    assert_eq!(scan(&log.allocated(600_000)).first_bad, None);
-    let mut ones = log.allocated(600_000);
-    ones[log.end() as usize..].fill(0xff);
+    let mut wal = Wal::new();
+    wal.push(FrameKind::Batch, 0, b"x");
+    assert_eq!(scan(&wal.allocated(600_000)).first_bad, None);
+    let mut ones = wal.allocated(600_000);
+    ones[wal.end() as usize..].fill(0xff);
     let scan = scan(&ones);
     let bad = scan.first_bad.unwrap();
     assert_eq!((scan.records, bad.frames_after, bad.flipped), (1, 0, None));
-    assert_eq!(bad.bytes, 600_000 - log.end());
+    assert_eq!(bad.bytes, 600_000 - wal.end());
 }
 
 /// A stray bit far into the unused space is located. Two stray bits are not reported as a single
@@ -414,10 +414,10 @@ fn a_stray_bit_in_unused_space_is_named() {
 /// large frame that is complete is read normally.
 #[test]
 fn memory_is_bounded_by_what_is_there() {
-    let mut log = Log::new();
-    let offset = log.push(FrameKind::Batch, 0, &vec![9; 3_000_000]);
-    log.push(FrameKind::Batch, 0, b"behind");
-    let bytes = log.allocated(4_000_000);
+    let mut wal = Wal::new();
+    let offset = wal.push(FrameKind::Batch, 0, &vec![9; 3_000_000]);
+    wal.push(FrameKind::Batch, 0, b"behind");
+    let bytes = wal.allocated(4_000_000);
     for (bytes, records) in [(&bytes[..2_000_000], 0), (&bytes[..], 2)] {
         let file = MemoryFile::new(bytes.to_vec());
         let mut frames = 0;
@@ -436,7 +436,7 @@ fn memory_is_bounded_by_what_is_there() {
 
 /// The scan returns read errors, and errors of the callback.
 #[test]
-fn an_error_is_not_the_end_of_a_log() {
+fn an_error_is_not_the_end_of_a_wal() {
     let file = MemoryFile::new(mixed().bytes());
     let mut calls = 0;
     let scan = scan_log(&file, &header(), None, &mut |_, _, _| {
@@ -481,11 +481,11 @@ fn headers_give_the_error_that_says_what_to_do() {
 fn the_window_boundary_does_not_affect_the_scan() {
     let window_end = HEADER_SIZE + crate::record::window::WINDOW_SIZE;
     for start in (window_end - 136..window_end + 8).step_by(FRAME_ALIGN) {
-        let mut log = Log::new();
+        let mut wal = Wal::new();
         let filler = start - HEADER_SIZE - FRAME_HEADER_SIZE - 1;
-        log.push(FrameKind::Batch, 0, &vec![0x11; filler]);
-        assert_eq!(log.push(FrameKind::Batch, 0, &[7; 100]), start as u64);
-        let good = log.bytes();
+        wal.push(FrameKind::Batch, 0, &vec![0x11; filler]);
+        assert_eq!(wal.push(FrameKind::Batch, 0, &[7; 100]), start as u64);
+        let good = wal.bytes();
 
         let mut no_first = good.clone();
         no_first[64..200].fill(0x11);

@@ -179,12 +179,12 @@ fn every_changed_byte_of_the_data_is_found() {
         let (vfs, meta) = write(&model, 99, options(300, compression));
         let bytes = vfs.bytes();
         for at in 0..meta.filter.offset as usize {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 0x10;
-            let table = open(&vfs.with(damaged), &meta).unwrap();
+            let mut corrupt = bytes.clone();
+            corrupt[at] ^= 0x10;
+            let table = open(&vfs.with(corrupt), &meta).unwrap();
             match scan(&table) {
-                Err(Error::Corruption(damage)) => {
-                    let offset = damage.offset.unwrap();
+                Err(Error::Corruption(corruption)) => {
+                    let offset = corruption.offset.unwrap();
                     let index = table.index().unwrap();
                     let mut blocks = (0..index.count()).map(|i| index.handle(i));
                     let hit = blocks.rfind(|h| h.offset <= at as u64).unwrap();

@@ -479,7 +479,7 @@ fn writes_lost_by_a_failed_sync_stay_lost() -> Result<()> {
 
 /// Corruption of a file is visible through open handles, and durable.
 #[test]
-fn damage_is_durable_and_seen_by_open_handles() -> Result<()> {
+fn corruption_is_durable_and_seen_by_open_handles() -> Result<()> {
     let sim = sim();
     let file = file_with(&sim, "f", b"bytes");
     sim.corrupt("/db/f", |bytes| bytes[0] ^= 1)?;

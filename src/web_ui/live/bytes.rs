@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::entries::Listing;
-use crate::KeyInterval;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
 use crate::inspect::frames::{self, FileExpectation};
@@ -17,7 +16,7 @@ use crate::text::fields;
 use crate::text::json::line;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
-use crate::{Error, Result};
+use crate::{Error, KeyInterval, Result};
 
 /// The most fields to report for a part or record.
 const REGIONS_MAX: usize = 1000;
@@ -78,7 +77,7 @@ impl ShownFiles {
                     )
                 };
                 let at = at.parse().map_err(wrong)?;
-                self.open(name).and_then(|file| log_record(&*file, at))
+                self.open(name).and_then(|file| wal_record(&*file, at))
             }
             _ => {
                 let what = "expected an SSTable with part= (000001.sst?part=0 or ?part=footer) or a WAL with at= (000001.wal?at=0)";
@@ -117,7 +116,7 @@ fn first_entries(file: Arc<dyn File>) -> Result<Vec<u8>> {
     Ok(lines)
 }
 
-fn log_record(file: &dyn File, at: u64) -> Result<Vec<u8>> {
+fn wal_record(file: &dyn File, at: u64) -> Result<Vec<u8>> {
     let regions =
         frames::regions_at(file, FileKind::Wal, &FileExpectation::default(), at, REGIONS_MAX)?;
     let mut lines = Vec::new();

@@ -81,7 +81,7 @@ impl Listing {
         }
 
         let mut corruption = versions.take_findings();
-        corruption.retain(Finding::is_damage);
+        corruption.retain(Finding::is_corruption);
         Ok(Listing { by_file, corruption })
     }
 

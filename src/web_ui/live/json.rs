@@ -147,10 +147,10 @@ impl ObserverState {
         // Later writes are reported as events.
         let list = |path: &Path| Some(listing.as_ref()?.entries_up_to(path, self.seqno));
 
-        let mut logs = Vec::new();
-        for log in &view.logs {
-            logs.push(
-                fields!(n: log.number.0, size: log.file.size()?, list: list(log.file.path())),
+        let mut wals = Vec::new();
+        for wal in &view.wals {
+            wals.push(
+                fields!(n: wal.number.0, size: wal.file.size()?, list: list(wal.file.path())),
             );
         }
         let mut levels = vec![Vec::new(); Level::COUNT];
@@ -183,7 +183,7 @@ impl ObserverState {
             memtable: memtable,
             memtables: memtables(db),
             immutable: stats.immutable_memtables,
-            logs: logs,
+            logs: wals,
             levels: levels,
             jobs: jobs,
             edits: edits,
@@ -223,7 +223,7 @@ impl ObserverState {
 
         match event {
             Event::JobFailed { error } => vec![object(&fields!("failed", error))],
-            Event::Logged { log, offset, size, first, operations, excerpt } => {
+            Event::Logged { log: wal, offset, size, first, operations, excerpt } => {
                 if first.0 <= self.seqno {
                     return Vec::new();
                 }
@@ -236,14 +236,14 @@ impl ObserverState {
                 let names = excerpt.ops().filter_map(Db::keyspace_named).collect();
                 let mut lines = Vec::from_iter(self.keyspaces.add(names));
                 for (seq, op) in (first.0..).zip(excerpt.ops()) {
-                    lines.push(write_line(seq, op, log.0, *offset, *size));
+                    lines.push(write_line(seq, op, wal.0, *offset, *size));
                 }
                 lines
             }
-            Event::Synced { log, upto, seqno, us } => {
-                vec![object(&fields!("synced", log: log.0, upto, seq: seqno.0, us))]
+            Event::Synced { log: wal, upto, seqno, us } => {
+                vec![object(&fields!("synced", log: wal.0, upto, seq: seqno.0, us))]
             }
-            Event::Rotated { log, .. } => vec![object(&fields!("rotated", log: log.0))],
+            Event::Rotated { log: wal, .. } => vec![object(&fields!("rotated", log: wal.0))],
             Event::FlushBegun { .. } | Event::CompactionBegun { .. } => {
                 self.job_begun(event).into_iter().collect()
             }
@@ -435,7 +435,7 @@ pub(crate) fn trace_line(
 }
 
 /// Encodes a write whose record has `size` bytes at the offset `at` of the WAL with number `log`.
-fn write_line(seq: u64, op: Op<'_>, log: u64, at: u64, size: u64) -> Vec<u8> {
+fn write_line(seq: u64, op: Op<'_>, wal: u64, at: u64, size: u64) -> Vec<u8> {
     let (Attributes { expires_ms, .. }, value) = Attributes::of(op.kind(), op.value());
     let value = Nullable((!op.kind().is_tombstone()).then(|| value_preview(value)));
     let to = match op {
@@ -444,7 +444,7 @@ fn write_line(seq: u64, op: Op<'_>, log: u64, at: u64, size: u64) -> Vec<u8> {
     };
     let key = key_fields(op.key());
     let to = to.map(ByteString);
-    object(&fields!("write", seq, ..key, value, expires_ms, to, log, at, size))
+    object(&fields!("write", seq, ..key, value, expires_ms, to, log: wal, at, size))
 }
 
 /// A summary of a finished job.

@@ -15,7 +15,7 @@ fn a_corrupt_wal_leads_to_check_and_repair_and_only_a_loose_one_to_a_salvage() {
     let advice = shell(&place, "beach check 2>&1").expect(3);
     assert!(advice.text().contains("repair") && !advice.text().contains("salvage"));
     let loose = beachdb::inspect::Finding::new(
-        beachdb::inspect::Code::LogHole,
+        beachdb::inspect::Code::WalHole,
         place.path("000001.wal"),
         "x",
     );

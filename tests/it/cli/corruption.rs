@@ -86,16 +86,16 @@ fn a_flipped_bit_in_a_wal_fails_every_command_and_changes_nothing() {
     }
 
     let files = pristine.file_states();
-    let log = files.keys().find(|path| path.extension().is_some_and(|it| it == "wal"));
-    let log = log.expect("a log");
-    let bytes = &files[log].0;
+    let wal = files.keys().find(|path| path.extension().is_some_and(|it| it == "wal"));
+    let wal = wal.expect("a log");
+    let bytes = &files[wal].0;
     let place_of = |text: &[u8]| bytes.windows(text.len()).position(|it| it == text);
     let first = place_of(b"value of it").expect("the record");
 
     for at in [20, first - 20, first, first + 90] {
-        flip(log, at);
+        flip(wal, at);
         let before = pristine.file_states();
-        let name = format!("{}@0x", log.file_name().expect("a name").display());
+        let name = format!("{}@0x", wal.file_name().expect("a name").display());
 
         for words in [&["get", "a"][..], &["scan"], &["put", "e", "v"], &["flush"]] {
             pristine.run(words).expect(3).prints("").stderr_has(&name).stderr_has("/db check\n");
@@ -106,7 +106,7 @@ fn a_flipped_bit_in_a_wal_fails_every_command_and_changes_nothing() {
             ours.map(|(path, (bytes, ..))| (path.clone(), bytes.clone())).collect::<Vec<_>>()
         };
         assert_eq!(content(&pristine.file_states()), content(&before));
-        flip(log, at);
+        flip(wal, at);
     }
 
     pristine.run(["scan", "--count"]).expect(0).prints("4\n");

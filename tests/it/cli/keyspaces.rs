@@ -108,11 +108,11 @@ fn the_dump_tools_name_keyspaces_by_number() {
         String::from_utf8(output.stdout).expect("text")
     };
 
-    let log = tool("beach-walDump", &["--ops", "."]);
+    let wal = tool("beach-walDump", &["--ops", "."]);
     for shown in
         ["#2\"ada\"#2,PUTWITH = \"1\" until 20", "#2\"b\"#3,DELRANGE to the end", "up to \"d\""]
     {
-        assert!(log.contains(shown), "{shown}: {log}");
+        assert!(wal.contains(shown), "{shown}: {wal}");
     }
 
     let shown =

@@ -158,9 +158,9 @@ fn a_script_holds_its_store_only_while_lines_are_waiting() {
     let place = TestDir::new();
     let lines: String = (0..60).map(|n| format!("incr visits {n}\nget visits\n")).collect();
     assert!(place.feed(&[], lines).expect(0).text().ends_with("\n1770\n1770\n"));
-    let mut log = Command::new("beach-walDump");
-    let log = log.arg(place.db()).output().expect("the log");
-    let closed = String::from_utf8_lossy(&log.stdout).matches(" close ").count();
+    let mut wal = Command::new("beach-walDump");
+    let wal = wal.arg(place.db()).output().expect("the log");
+    let closed = String::from_utf8_lossy(&wal.stdout).matches(" close ").count();
     assert!((1..=3).contains(&closed), "the store was closed {closed} times");
 
     let mut script = place.start(&[]);

@@ -252,16 +252,16 @@ fn the_commands_for_the_files_of_another_engine_work() {
     store.run("beach", &["diff", STORE, "NEW"]).expect(0);
 
     let table = store.file("sst").display().to_string();
-    let log = store.file("log").display().to_string();
+    let wal = store.file("log").display().to_string();
     for (program, words, status, shown) in [
         ("beach-sstDump", &["--layout", &table][..], 0, "entries"),
         ("beach-sstDump", &["get", STORE, "a"], 1, ""),
-        ("beach-manifest", &[&log], 0, "in the log"),
+        ("beach-manifest", &[&wal], 0, "in the log"),
     ] {
         let pasted = store.paste(&store.run(program, words), "run:").expect(status);
         assert!(pasted.text().contains(shown), "{words:?}");
     }
-    let refused = store.run("beach", &["--db", &log, "scan"]);
+    let refused = store.run("beach", &["--db", &wal, "scan"]);
     assert!(store.paste(&refused, "these commands:").expect(0).text().contains("in the log"));
 
     store.corrupt("log", "in the log");

@@ -120,7 +120,7 @@ fn a_failed_append_or_sync_poisons_the_store() {
 /// no space, the write is rejected and leaves no trace. A sync still succeeds, although its mark
 /// cannot be written. Once there is space, the same handle accepts writes again.
 #[test]
-fn a_log_that_cannot_be_overwritten_refuses_the_write() {
+fn a_wal_that_cannot_be_overwritten_refuses_the_write() {
     let store = FaultyStore::new();
     store.put("a", 10, Durability::Sync).expect("put");
     store.put("b", 10, Durability::Buffered).expect("put");
@@ -262,14 +262,14 @@ fn a_failed_flush_is_reported_and_retried() {
                 n += 1;
             }
             let keys = store.keys();
-            let logs = store.db.stats().logs;
+            let wals = store.db.stats().logs;
             store.vfs.add(fault(op, path, Times::Always, error));
             store.runtime.run_until_idle();
             assert!(store.vfs.injected() > 0, "{op:?} {path}");
             let stats = store.db.stats();
             assert_eq!((stats.background_errors, stats.flushes), (1, 0), "{op:?} {path}");
             assert!(stats.background_error.is_some());
-            assert_eq!(stats.logs, logs, "the inputs stay");
+            assert_eq!(stats.logs, wals, "the inputs stay");
             assert_eq!(store.keys(), keys, "reads go on");
 
             let reported = store.put("new", 10, Durability::Sync).expect_err("the fault");

@@ -400,8 +400,8 @@ fn corruption_in_the_live_wal_is_an_error() -> Result<()> {
     let (sim, _, db) = fresh()?;
     let before = db.position()?;
     db.put("a", "to be damaged")?;
-    let log = sim.list(Path::new(DIR))?.into_iter().find(|it| it.ends_with(".wal")).expect("a log");
-    sim.corrupt(Path::new(DIR).join(log), |bytes| {
+    let wal = sim.list(Path::new(DIR))?.into_iter().find(|it| it.ends_with(".wal")).expect("a log");
+    sim.corrupt(Path::new(DIR).join(wal), |bytes| {
         let at = bytes.windows(7).position(|it| it == b"damaged").expect("the value");
         bytes[at] ^= 1;
     })?;

@@ -306,8 +306,8 @@ fn the_marks_of_many_jobs_fit_in_the_preallocated_wal() {
     let jobs = after.compactions + after.moves - before.compactions - before.moves;
     assert!(jobs > 100, "{jobs} jobs");
 
-    let log = sim.list(Path::new(DIR)).expect("names").into_iter().find(|it| it.ends_with(".wal"));
-    let path = Path::new(DIR).join(log.expect("a log"));
+    let wal = sim.list(Path::new(DIR)).expect("names").into_iter().find(|it| it.ends_with(".wal"));
+    let path = Path::new(DIR).join(wal.expect("a log"));
     let size = sim.open(&path, Access::Read).and_then(|file| file.size()).expect("its size");
     assert_eq!(Some(size), after.logs.map(|(_, bytes)| bytes));
 

@@ -14,13 +14,14 @@ use parking_lot::Mutex;
 use beachdb::format::edit::{Counters, Edit, Lineage, Reason};
 use beachdb::format::frame::FrameKind;
 use beachdb::format::header::FileKind;
-use beachdb::record;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::types::{FileNumber, SeqNo};
 use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use beachdb::vfs::sim::{CrashPlan, DataPlan, DirPlan, SimVfs};
 use beachdb::vfs::{Access, Vfs};
-use beachdb::{Db, Durability, Error, Event, Listener, Options, Result, Strategy, WriteBatch};
+use beachdb::{
+    Db, Durability, Error, Event, Listener, Options, Result, Strategy, WriteBatch, record,
+};
 
 use crate::engine::history::{DIR, content_of, tiny};
 use crate::support::by_tier;
@@ -90,7 +91,7 @@ fn a_sync_skips_wals_that_were_flushed() {
 
 /// Opens a store with two WALs. The first WAL had a synced record, but everything after its header
 /// is overwritten with zeros.
-fn store_with_a_wiped_log(manifest_size: u64) -> Result<Db> {
+fn store_with_a_wiped_wal(manifest_size: u64) -> Result<Db> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let options =
         |sim: &SimVfs| tiny(sim.clone(), &runtime).memtable_size(9000).manifest_size(manifest_size);
@@ -106,18 +107,18 @@ fn store_with_a_wiped_log(manifest_size: u64) -> Result<Db> {
     let rolled_over = db.stats().manifest.expect("a writer").0 > manifest;
     assert_eq!((db.stats().immutable_memtables, rolled_over), (1, manifest_size == 1));
     let image = sim.kill().crash(&CrashPlan::KEEP_ALL);
-    let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "wal");
-    let log = image.dump().into_keys().find(is_log).expect("a log");
-    image.corrupt(&log, |bytes| bytes[64..].fill(0)).expect("a file");
+    let is_wal = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "wal");
+    let wal = image.dump().into_keys().find(is_wal).expect("a log");
+    image.corrupt(&wal, |bytes| bytes[64..].fill(0)).expect("a file");
     options(&image).open(DIR)
 }
 
 /// No later WAL holds a promise for the wiped WAL, so only the manifest records that it was synced.
 /// A manifest rollover must preserve this promise.
 #[test]
-fn a_wiped_log_is_noticed_after_a_rollover_too() {
+fn a_wiped_wal_is_noticed_after_a_rollover_too() {
     for size in [1 << 20, 1] {
-        let opened = store_with_a_wiped_log(size);
+        let opened = store_with_a_wiped_wal(size);
         assert!(matches!(opened, Err(Error::Corruption(_))), "{size}: {opened:?}");
     }
 }
@@ -415,8 +416,8 @@ fn a_record_that_is_being_written_is_not_a_torn_tail() {
     let sim = SimVfs::new();
     let db = tiny(sim.clone(), &InlineRuntime::new(1)).open(DIR).expect("a store");
     put(&db, "a", 10, Durability::Sync).expect("put");
-    let log = Path::new(DIR).join("000001.wal");
-    let whole = sim.read_file(&log).expect("a log");
+    let wal = Path::new(DIR).join("000001.wal");
+    let whole = sim.read_file(&wal).expect("a log");
     let end = whole.iter().rposition(|&byte| byte != 0).expect("frames") + 1;
     let looks = AtomicU64::new(0);
     let vfs = FaultVfs::watched(Arc::new(sim.clone()), move |what, path, _| {
@@ -424,8 +425,8 @@ fn a_record_that_is_being_written_is_not_a_torn_tail() {
             // Simulate a writer that is suspended in the middle of the record for a while.
             let early = looks.fetch_add(1, Ordering::Relaxed) < 3;
             let half = |bytes: &mut Vec<u8>| bytes[end..end + 20].fill(0xbe);
-            sim.install(&log, &whole)?;
-            return if early { sim.corrupt(&log, half) } else { Ok(()) };
+            sim.install(&wal, &whole)?;
+            return if early { sim.corrupt(&wal, half) } else { Ok(()) };
         }
         Ok(())
     });

@@ -39,7 +39,7 @@ fn two_crashes_at_any_pair_of_steps_leave_a_clean_store() -> Result<()> {
 
             for finding in findings(&second)? {
                 let is_left_over = finding.to_string().contains("interrupted creation");
-                assert!(!finding.is_damage() && !is_left_over, "{finding}");
+                assert!(!finding.is_corruption() && !is_left_over, "{finding}");
             }
             pair_count += 1;
         }
@@ -60,7 +60,7 @@ fn the_manifest_of_an_earlier_attempt_is_no_corruption() -> Result<()> {
         {
             open(&image, 2).put("tide", "low")?;
             image.install(&manifest, &left)?;
-            assert!(!findings(&image)?.iter().any(Finding::is_damage));
+            assert!(!findings(&image)?.iter().any(Finding::is_corruption));
             attempt_count += 1;
         }
     }

@@ -359,7 +359,7 @@ fn a_store_overwritten_in_place_stops_accepting_writes() -> Result<()> {
 /// Without syncs, the engine checks the WAL periodically, and accepts at most 64 KiB more after its
 /// removal.
 #[test]
-fn a_removed_log_is_noticed_without_syncs_too() -> Result<()> {
+fn a_removed_wal_is_noticed_without_syncs_too() -> Result<()> {
     let dir = scratch();
     let sand = dir.path().join("sand");
     let db = Db::open(&sand)?;

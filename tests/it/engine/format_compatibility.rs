@@ -223,9 +223,9 @@ fn write(name: &str, dir: &Path) {
 }
 
 /// Zeroes the last third of the last record, as a power failure may.
-fn tear(log: &mut [u8]) {
-    let end = log.iter().rposition(|byte| *byte != 0).expect("content");
-    log[end - 12..].fill(0);
+fn tear(wal: &mut [u8]) {
+    let end = wal.iter().rposition(|byte| *byte != 0).expect("content");
+    wal[end - 12..].fill(0);
 }
 
 fn dump(dir: &Path) -> Vec<u8> {

@@ -98,17 +98,17 @@ fn writes_resume_after_the_data_of_a_full_disk_is_deleted_or_expires() -> Result
                 db = options.clone().open(disk.store())?;
                 assert_eq!(db.open_keyspace("log")?.len()? as u64, written, "{case}");
             }
-            let log = db.open_keyspace("log")?;
+            let wal = db.open_keyspace("log")?;
             if way == "expire" {
                 clock.set_ahead_ms(7_200_000);
             } else if way == "delete each key" {
                 for number in 0..written {
-                    log.delete(number.to_be_bytes())?;
+                    wal.delete(number.to_be_bytes())?;
                 }
             } else {
-                log.clear()?;
+                wal.clear()?;
             }
-            drop(log);
+            drop(wal);
 
             for number in 0..200 {
                 eventually(&case, || put(&db, written + number, Attributes::default()).is_ok());

@@ -54,10 +54,10 @@ fn no_byte_of_a_busy_store_is_unexplained() {
 
 /// Bytes that are not a frame, and that no crash explains, are reported as unexplained, with their offset.
 #[test]
-fn damaged_bytes_are_unexplained() {
-    let beach = Beach::log_of(30);
-    let log = beach.names(".wal").remove(0);
-    beach.damage(&log, |bytes| bytes[300..320].fill(0x55));
+fn corrupt_bytes_are_unexplained() {
+    let beach = Beach::wal_of(30);
+    let wal = beach.names(".wal").remove(0);
+    beach.corruption(&wal, |bytes| bytes[300..320].fill(0x55));
     let ran = beach.run(BEACH, &["--db", "sand", "check", "--coverage", "--json"]);
     assert_eq!(ran.code, 3, "{}", ran.err);
     let findings = ran.of_kind("finding");

@@ -144,7 +144,7 @@ fn corruption_is_reported_on_either_side() {
     let whole = std::fs::read(beach.path(table)).expect("the table");
     std::fs::remove_file(beach.path(table)).expect("remove");
     std::fs::write(beach.path(table), whole).expect("write");
-    beach.damage(table, |bytes| bytes[9] ^= 0x10);
+    beach.corruption(table, |bytes| bytes[9] ^= 0x10);
     for words in [["diff", "sand", "then"], ["diff", "then", "sand"]] {
         let ran = beach.run(BEACH, &[&["--json"], &words[..]].concat());
         ran.assert_valid("diff");

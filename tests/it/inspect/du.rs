@@ -50,7 +50,7 @@ fn the_reasons_add_up_to_the_directory() {
         assert_eq!((sum(&ran, "unknown", "bytes"), sum(&ran, "orphans", "bytes")), (8, 9));
         assert_eq!(sum(&ran, "damaged", "bytes"), 0);
 
-        let both = |table: &str, log: &str| sum(&ran, table, "count") + sum(&ran, log, "count");
+        let both = |table: &str, wal: &str| sum(&ran, table, "count") + sum(&ran, wal, "count");
         assert_eq!(both("live", "log_live"), history.pairs.len() as u64, "seed {seed}");
         let count = |kept: &dyn Fn(&Value) -> bool| versions.iter().filter(|it| kept(it)).count();
         let tombstones = count(&|it| it["kind"] == "del" && it["dead"] != "old_log");
@@ -101,17 +101,17 @@ fn prefixes_are_summed_up() {
 /// A corrupt block and an SSTable without a footer are counted as `damaged`, and the total is still
 /// right.
 #[test]
-fn damaged_bytes_are_counted_as_damaged() {
+fn corrupt_bytes_are_counted_as_corrupt() {
     let beach = Beach::busy();
     let tables = beach.names(".sst");
-    beach.damage(&tables[0], |bytes| bytes[12] ^= 1);
+    beach.corruption(&tables[0], |bytes| bytes[12] ^= 1);
     let ran = du(&beach, &[]);
     assert_eq!(ran.code, 3, "{}", ran.err);
     assert_eq!(ran.of_kind("finding")[0]["code"], "BT005");
     let block = number(&ran.of_kind("finding")[0], "size");
     assert_eq!(sum(&ran, "damaged", "bytes"), block);
     assert_eq!(number(&ran.of_kind("summary")[0], "bytes"), size_of(&beach.store()));
-    beach.damage(&tables[0], |bytes| bytes.truncate(100));
+    beach.corruption(&tables[0], |bytes| bytes.truncate(100));
     let ran = du(&beach, &[]);
     assert_eq!((ran.code, sum(&ran, "damaged", "bytes")), (3, 100), "{}", ran.out);
     assert_eq!(number(&ran.of_kind("summary")[0], "bytes"), size_of(&beach.store()));

@@ -160,7 +160,7 @@ fn a_get_is_explained() {
         assert_eq!(text.out.lines().count(), ran.of_kind("step").len() + 2, "{}", text.out);
     }
     for table in beach.names(".sst") {
-        beach.damage(&table, |bytes| bytes[9] ^= 1);
+        beach.corruption(&table, |bytes| bytes[9] ^= 1);
     }
     let ran = beach.run(BEACH, &["--db", "sand", "explain", "get", "key000", "--json"]);
     assert_eq!(ran.code, 3, "{}", ran.err);

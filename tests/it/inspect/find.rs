@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use beachdb::format::block::{BlockKind, Compression, Sealer};
 use beachdb::inspect::table::{TableItem, read_table};
-use beachdb::inspect::wal::{LogItem, read_log};
+use beachdb::inspect::wal::{WalItem, read_wal};
 use beachdb::table::read_footer;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, Vfs};
@@ -34,8 +34,8 @@ fn versions_in_files(beach: &Beach) -> BTreeSet<(Vec<u8>, u64, String)> {
 
     let in_tables: BTreeSet<_> = versions.iter().map(|(_, seqno, _)| *seqno).collect();
     for name in [beach.names(".wal"), beach.names(".wal.old")].concat() {
-        read_log::<Error>(&*open(&name), &Default::default(), &mut |item| {
-            if let LogItem::Frame(frame) = item {
+        read_wal::<Error>(&*open(&name), &Default::default(), &mut |item| {
+            if let WalItem::Frame(frame) = item {
                 for (seqno, op) in frame.content.ops().filter(|it| !in_tables.contains(&it.0.0)) {
                     versions.insert((op.key().to_vec(), seqno.0, name.clone()));
                 }
@@ -152,7 +152,7 @@ fn a_corrupt_block_is_reported_and_the_rest_is_found() {
     let table = beach.names(".sst").pop().expect("a table");
     let whole = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
 
-    beach.damage(&table, |bytes| bytes[20] ^= 4);
+    beach.corruption(&table, |bytes| bytes[20] ^= 4);
     let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
     assert_eq!(ran.code, 3, "{}", ran.err);
     ran.assert_valid("find");
@@ -202,7 +202,7 @@ fn one_table() -> (Beach, String) {
 fn empty_filter(beach: &Beach, table: &str, sealed: bool) {
     let file = OsVfs.open(&beach.path(table), Access::Read).expect("open");
     let (footer, _) = read_footer(&*file).expect("a footer");
-    beach.damage(table, |bytes| {
+    beach.corruption(table, |bytes| {
         let (start, size) = (footer.filter.offset as usize, footer.filter.size as usize);
         let mut content = bytes[start..start + size - 12].to_vec();
         content[8..].fill(0);
@@ -236,9 +236,9 @@ fn find_does_not_trust_the_bloom_filter() {
 
 /// If the footer is corrupt, the SSTable is read with its metadata from the manifest.
 #[test]
-fn a_damaged_footer_hides_nothing() {
+fn a_corrupt_footer_hides_nothing() {
     let (beach, table) = one_table();
-    beach.damage(&table, |bytes| {
+    beach.corruption(&table, |bytes| {
         let end = bytes.len();
         bytes[end - 30..end].fill(0xaa);
     });
@@ -276,7 +276,7 @@ fn records_after_a_torn_tail_are_dead() {
     }
     drop(db);
 
-    let log = beach.names(".wal").pop().expect("a log");
+    let wal = beach.names(".wal").pop().expect("a log");
     let find = || beach.run(BEACH, &["--db", "sand", "--json", "find", "tide"]);
     let whole = find().of_kind("found");
     assert!(whole.len() == 6 && whole[0]["fate"] == "returned");
@@ -284,7 +284,7 @@ fn records_after_a_torn_tail_are_dead() {
     let hole = &whole[2];
     let number = |name: &str| hole[name].as_u64().expect("a number") as usize;
     let (start, size) = (number("offset"), number("size"));
-    beach.damage(&log, |bytes| bytes[start..start + size].fill(0));
+    beach.corruption(&wal, |bytes| bytes[start..start + size].fill(0));
 
     let ran = find();
     ran.assert_valid("find");
@@ -337,8 +337,9 @@ fn a_concurrent_writer_does_not_disturb_the_tools() {
             });
             assert!(codes.contains(&ran.code), "{words:?} {}: {}", ran.code, ran.err);
             assert_eq!(ran.of_kind("summary").len(), 1);
-            let damage = ran.of_kind("finding").into_iter().find(|it| it["severity"] == "damage");
-            assert_eq!(damage, None, "{words:?}");
+            let corruption =
+                ran.of_kind("finding").into_iter().find(|it| it["severity"] == "damage");
+            assert_eq!(corruption, None, "{words:?}");
         }
     }
 }

@@ -14,7 +14,7 @@ use beachdb::inspect::coverage::coverage;
 use beachdb::inspect::inventory::StoreView;
 use beachdb::inspect::manifest::read_manifest;
 use beachdb::inspect::table::read_table;
-use beachdb::inspect::wal::read_log;
+use beachdb::inspect::wal::read_wal;
 use beachdb::inspect::{Code, Finding, live_files};
 use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Durability, Error, Options, WriteBatch};
@@ -112,15 +112,15 @@ fn ingest(db: &Db, round: u64) {
 /// Checks the whole store, and panics on any corruption.
 fn check_whole(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let report = check(vfs, dir, &CheckOptions::default(), &mut |found| {
-        assert_no_damage(&found);
+        assert_no_corruption(&found);
         Ok::<(), Error>(())
     })?;
     assert!(report.failed.is_empty(), "{:?}", report.failed);
     Ok(())
 }
 
-fn assert_no_damage(found: &Finding) {
-    assert!(!found.is_damage(), "a false alarm: {} {found}", found.code);
+fn assert_no_corruption(found: &Finding) {
+    assert!(!found.is_corruption(), "a false alarm: {} {found}", found.code);
 }
 
 /// Reads all WALs, the manifest and all SSTables of a view.
@@ -128,18 +128,18 @@ fn read_view(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let view = StoreView::take(vfs, dir)?;
     assert!(view.state.is_some() && view.manifest.is_some());
     for finding in &view.findings {
-        assert_no_damage(finding);
+        assert_no_corruption(finding);
     }
 
     let check_finding = |found: Option<&Finding>| {
         if let Some(finding) = found {
-            assert_no_damage(finding);
+            assert_no_corruption(finding);
         }
         Ok::<(), Error>(())
     };
 
-    for log in &view.logs {
-        read_log(&*log.file, &log.expect, &mut |item| check_finding(item.finding()))?;
+    for wal in &view.wals {
+        read_wal(&*wal.file, &wal.expect, &mut |item| check_finding(item.finding()))?;
     }
 
     if let Some(manifest) = &view.manifest {
@@ -160,7 +160,7 @@ fn read_view(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
 fn cover(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     coverage(vfs, dir, &mut |_, findings| {
         for finding in &findings {
-            assert_no_damage(finding);
+            assert_no_corruption(finding);
         }
         Ok::<(), Error>(())
     })
@@ -171,7 +171,7 @@ fn cover(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
 fn find_live_files(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let live = live_files::live(vfs, dir)?;
     for finding in &live.findings {
-        assert_no_damage(finding);
+        assert_no_corruption(finding);
     }
     assert!(live.state.is_some());
     Ok(())

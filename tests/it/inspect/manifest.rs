@@ -156,8 +156,8 @@ fn the_history_of_a_file_links_compaction_inputs_and_outputs() {
     let summary = &story.of_kind("summary")[0];
     assert_eq!(summary["live"], live.iter().any(|table| table["number"] == *output));
 
-    let log = beach.run(MANIFEST, &["file", "000001.wal", "sand"]);
-    assert!(log.out.contains("log begun") && log.out.contains("log dropped"), "{}", log.out);
+    let wal = beach.run(MANIFEST, &["file", "000001.wal", "sand"]);
+    assert!(wal.out.contains("log begun") && wal.out.contains("log dropped"), "{}", wal.out);
     let nobody = beach.run(MANIFEST, &["file", "999999", "sand"]);
     assert_eq!((nobody.code, nobody.out.as_str()), (1, "file 999999: no edit names it\n"));
 }
@@ -263,7 +263,7 @@ fn an_older_manifest_that_was_cut_between_two_edits_is_reported() {
         let oldest = beach.names("MANIFEST").remove(0);
         let edits = beach.run(MANIFEST, &["--json", &format!("sand/{oldest}")]).of_kind("edit");
         let end = edits[edits.len() - lost_count]["offset"].as_u64().expect("an offset");
-        beach.damage(&oldest, |bytes| bytes.truncate(end as usize));
+        beach.corruption(&oldest, |bytes| bytes.truncate(end as usize));
 
         let ran = beach.run(MANIFEST, &["check", "sand"]);
         let line = ran.out.lines().find(|line| line.contains(&oldest));
@@ -289,9 +289,9 @@ fn edits_that_a_rollover_discarded_are_ignored() {
     let level = Level(table["level"].as_u64().expect("a level") as u8);
     let number = FileNumber(table["number"].as_u64().expect("a number"));
     let edit = Edit { tables_removed: vec![(level, number)], ..Edit::default() };
-    beach.damage(&names[1], |bytes| corrupt::append(bytes, &edit.encode()));
+    beach.corruption(&names[1], |bytes| corrupt::append(bytes, &edit.encode()));
     assert_eq!(history(&beach), before);
-    beach.damage(&names[1], |bytes| bytes.truncate(whole.len() + 25));
+    beach.corruption(&names[1], |bytes| bytes.truncate(whole.len() + 25));
     assert_eq!(history(&beach), before);
     let check = beach.run(MANIFEST, &["check", "sand"]);
     assert_eq!(check.code, 0, "{}", check.out);
@@ -315,7 +315,7 @@ fn extreme_numbers_cause_no_panic() {
 
     let last = names.last().expect("a manifest");
     for edits in [u64::MAX, u64::MAX - 1, 0, 5] {
-        beach.damage(last, |bytes| {
+        beach.corruption(last, |bytes| {
             bytes.truncate(64);
             for _ in 0..3 {
                 corrupt::append(bytes, &first(edits).encode());

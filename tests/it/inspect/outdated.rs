@@ -10,7 +10,7 @@ use super::stores::{BEACH, Beach};
 /// Creates a store whose newest SSTable, which has the last writes, is corrupt. An older SSTable
 /// has earlier values of the keys. The newest value of `kate` is only in the WAL. The directory
 /// `sound` has an intact copy of the store.
-fn damaged_with_retained_wals() -> Beach {
+fn corrupt_with_retained_wals() -> Beach {
     let beach = Beach::new();
     // This strategy does not compact the two SSTables.
     let db = Options::new().strategy(Strategy::SizeTiered).open(beach.store()).expect("open");
@@ -40,13 +40,13 @@ fn damaged_with_retained_wals() -> Beach {
     }
 
     let newest = beach.names(".sst").pop().expect("a table");
-    beach.damage(&newest, |bytes| bytes[8..16].fill(b'x'));
+    beach.corruption(&newest, |bytes| bytes[8..16].fill(b'x'));
     beach
 }
 
-/// Like [`damaged_with_retained_wals`], after the retained WALs have gone.
-fn damaged() -> Beach {
-    let beach = damaged_with_retained_wals();
+/// Like [`corrupt_with_retained_wals`], after the retained WALs have gone.
+fn corrupt() -> Beach {
+    let beach = corrupt_with_retained_wals();
     remove_retained_wals(&beach);
     beach
 }
@@ -62,7 +62,7 @@ fn remove_retained_wals(beach: &Beach) {
 /// are keys outside the block's range, nor `eve`, which is in the range but was not in the block.
 #[test]
 fn keys_that_may_be_outdated_are_listed() {
-    let beach = damaged();
+    let beach = corrupt();
     let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
     ran.assert_valid("repair");
     let older = ran.of_kind("older");
@@ -97,7 +97,7 @@ fn keys_that_may_be_outdated_are_listed() {
 /// The retained WAL has everything that the SSTable lost, including deletes.
 #[test]
 fn lost_writes_are_recovered_from_retained_wals() {
-    let beach = damaged_with_retained_wals();
+    let beach = corrupt_with_retained_wals();
     assert_eq!(beach.run(BEACH, &["--db", "sand", "repair"]).code, 0);
     assert_eq!(beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]).code, 0);
     let differences = beach.run(BEACH, &["diff", "sound", "new"]);
@@ -115,7 +115,7 @@ fn the_id_of_a_truncated_table_is_not_taken_from_a_corrupt_block() {
         db.put(format!("{key:02}"), [b'v'; 1000]).expect("put");
     }
     db.flush().and(db.close()).expect("flush");
-    beach.damage(&beach.names(".sst")[0], |bytes| {
+    beach.corruption(&beach.names(".sst")[0], |bytes| {
         bytes[500] ^= 1;
         bytes.truncate(30_000);
     });
@@ -140,7 +140,7 @@ fn a_plan_lists_the_lost_keys_that_appear_in_any_file() {
     db.put("ada", "new").and(db.put("bob", "new")).and(db.put("dan", "new")).expect("writes");
     db.flush().and(db.close()).expect("flush");
     let newest = beach.names(".sst").pop().expect("a table");
-    beach.damage(&newest, |bytes| bytes[8..16].fill(b'x'));
+    beach.corruption(&newest, |bytes| bytes[8..16].fill(b'x'));
     remove_retained_wals(&beach);
     let check = beach.run(BEACH, &["--db", "sand", "check"]);
     assert!(check.err.contains("beach --db sand repair"), "{}", check.err);
@@ -159,7 +159,7 @@ fn a_plan_lists_the_lost_keys_that_appear_in_any_file() {
 /// and the new store is intact.
 #[test]
 fn keys_that_may_be_outdated_can_be_left_out() -> beachdb::Result<()> {
-    let beach = damaged();
+    let beach = corrupt();
     let new = beach.home().join("new");
     let store = beach.store().display().to_string();
     let repaired = beach.run(BEACH, &["repair", &store, "-o", "new", "--leave-out-older"]);
@@ -178,7 +178,7 @@ fn keys_that_may_be_outdated_can_be_left_out() -> beachdb::Result<()> {
 /// the copy.
 #[test]
 fn loading_the_lost_range_from_an_intact_copy_restores_it() {
-    let beach = damaged();
+    let beach = corrupt();
     let run = |words: &[&str]| {
         let ran = beach.run(BEACH, words);
         assert!(matches!(ran.code, 0 | 6), "{words:?}: {}", ran.err);
@@ -213,7 +213,7 @@ fn a_deleted_range_stays_deleted_without_its_table() {
         if is_missing {
             fs::remove_file(beach.path(&newest)).expect("gone");
         } else {
-            beach.damage(&newest, |bytes| bytes.fill(7));
+            beach.corruption(&newest, |bytes| bytes.fill(7));
         }
 
         let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);

@@ -103,14 +103,14 @@ fn an_intact_store_needs_no_repair_but_gets_its_copy() {
 /// report then warns that another missing file would go unnoticed.
 #[test]
 fn without_current_or_manifest_the_content_is_the_same() {
-    type Damage = (fn(&Beach), bool);
-    let damages: [Damage; 5] = [
+    type Corruption = (fn(&Beach), bool);
+    let corruptions: [Corruption; 5] = [
         (|beach| fs::remove_file(beach.path("CURRENT")).expect("gone"), true),
-        (|beach| beach.damage("CURRENT", |bytes| bytes[12] ^= 4), true),
+        (|beach| beach.corruption("CURRENT", |bytes| bytes[12] ^= 4), true),
         (
             |beach| {
                 let name = beach.names("MANIFEST-").pop().expect("a manifest");
-                beach.damage(&name, |bytes| {
+                beach.corruption(&name, |bytes| {
                     let middle = bytes.len() / 2;
                     bytes[middle] ^= 4;
                 });
@@ -121,7 +121,7 @@ fn without_current_or_manifest_the_content_is_the_same() {
         (
             |beach| {
                 let name = beach.names("MANIFEST-").pop().expect("a manifest");
-                beach.damage(&name, |bytes| {
+                beach.corruption(&name, |bytes| {
                     let middle = bytes.len() / 2;
                     bytes[middle..middle + 90].fill(0x55);
                 });
@@ -130,12 +130,12 @@ fn without_current_or_manifest_the_content_is_the_same() {
         ),
     ];
 
-    for (index, (damage, is_proven)) in damages.into_iter().enumerate() {
+    for (index, (corruption, is_proven)) in corruptions.into_iter().enumerate() {
         let beach = Beach::busy();
         let before = content_now(&beach);
         assert!(before.len() > 60 && !before.contains_key(&b"key005"[..]));
 
-        damage(&beach);
+        corruption(&beach);
         let (ran, after) = run_repair(&beach);
         assert!(!ran.of_kind("finding").is_empty());
         assert!(after == before, "{index}: {}", ran.out);
@@ -194,7 +194,7 @@ fn an_edit_that_cannot_be_read_costs_nothing() {
     for edit in edits {
         let offset = edit["offset"].as_u64().expect("an offset") as usize;
         let sound = fs::read(beach.path(&name)).expect("the manifest");
-        beach.damage(&name, |bytes| bytes[offset + 24..offset + 34].fill(0x55));
+        beach.corruption(&name, |bytes| bytes[offset + 24..offset + 34].fill(0x55));
         let (ran, after) = run_repair(&beach);
         fs::write(beach.path(&name), sound).expect("the manifest");
         assert!(after == before, "edit at {offset}: {} keys; {}", after.len(), ran.out);
@@ -205,7 +205,7 @@ fn an_edit_that_cannot_be_read_costs_nothing() {
 /// The process is killed during an ingest that later writes have overtaken. Without a manifest,
 /// repair must not treat the ingest's SSTables as committed, or the WAL's content as superseded.
 #[test]
-fn an_ingest_that_was_not_committed_hides_no_log() {
+fn an_ingest_that_was_not_committed_hides_no_wal() {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let db =
         tiny(vfs.clone(), &runtime).memtable_size(1 << 20).table_size(600).open(DIR).expect("open");
@@ -259,9 +259,9 @@ fn a_deleted_value_pinned_by_an_iterator_does_not_reappear() {
 /// a WAL are gone.
 #[test]
 fn a_loss_of_unknown_extent_is_reported() {
-    let beach = Beach::log_of(9);
-    let log = beach.names(".wal").remove(0);
-    beach.damage(&log, |bytes| bytes.truncate(600));
+    let beach = Beach::wal_of(9);
+    let wal = beach.names(".wal").remove(0);
+    beach.corruption(&wal, |bytes| bytes.truncate(600));
     let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 6, "{}", ran.out);
     assert!(!after.is_empty() && after.len() < 9);
@@ -281,17 +281,17 @@ fn a_loss_of_unknown_extent_is_reported() {
 /// later records survive.
 #[test]
 fn a_corrupt_wal_loses_only_the_corrupt_record() {
-    let beach = Beach::log_of(300);
+    let beach = Beach::wal_of(300);
     let mut expected = content_now(&beach);
     let name = beach.names(".wal").remove(0);
     let dump = beach.run(WAL, &["--json", &format!("sand/{name}")]);
     let frame = dump.of_kind("frame").into_iter().find(|frame| frame["seqno"] == 151);
     let offset = frame.expect("a frame")["offset"].as_u64().expect("an offset") as usize;
-    beach.damage(&name, |bytes| bytes[offset + 40] ^= 1);
+    beach.corruption(&name, |bytes| bytes[offset + 40] ^= 1);
     let mended = beach.run(BEACH, &["--db", "sand", "repair", "-o", "mended"]);
     assert!(mended.code == 0 && mended.out.contains("\nFindings\nBW002"), "{}", mended.out);
     assert_eq!(beach.run(BEACH, &["--db", "mended", "scan", "--count"]).out, "300\n");
-    beach.damage(&name, |bytes| bytes[offset + 41] ^= 1);
+    beach.corruption(&name, |bytes| bytes[offset + 41] ^= 1);
     let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 6);
     let losses = ran.of_kind("loss");
@@ -309,15 +309,15 @@ fn a_corrupt_wal_loses_only_the_corrupt_record() {
 /// original content.
 #[test]
 fn a_flipped_bit_of_a_table_costs_nothing() {
-    let beach = Beach::log_of(500);
+    let beach = Beach::wal_of(500);
     Db::open(beach.store()).expect("open").flush().expect("flush");
     let before = content_now(&beach);
     let name = beach.names(".sst").remove(0);
     let size = fs::metadata(beach.path(&name)).expect("the table").len() as usize;
     for at in (3..size).step_by(size / 7) {
-        beach.damage(&name, |bytes| bytes[at] ^= 0x10);
+        beach.corruption(&name, |bytes| bytes[at] ^= 0x10);
         let (ran, after) = run_repair(&beach);
-        beach.damage(&name, |bytes| bytes[at] ^= 0x10);
+        beach.corruption(&name, |bytes| bytes[at] ^= 0x10);
         assert_eq!((ran.code, ran.of_kind("loss").len()), (0, 0), "at {at}: {}", ran.out);
         let step = &ran.of_kind("step")[0];
         assert_eq!(step["action"], "copy");
@@ -330,8 +330,8 @@ fn a_flipped_bit_of_a_table_costs_nothing() {
 /// and all missing keys are within the reported range.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_damaged_table_costs_its_bad_block() {
-    let beach = Beach::log_of(3000);
+fn a_corrupt_table_costs_its_bad_block() {
+    let beach = Beach::wal_of(3000);
     let db = beachdb::Options::new().old_logs_size(0).open(beach.store()).expect("open");
     db.flush().and(db.close()).expect("flush");
     let before = content_now(&beach);
@@ -341,9 +341,9 @@ fn a_damaged_table_costs_its_bad_block() {
 
     for index in [0, blocks.len() / 2, blocks.len() - 1] {
         let at = blocks[index]["offset"].as_u64().expect("an offset") as usize + 20;
-        beach.damage(&name, |bytes| bytes[at] ^= 0x11);
+        beach.corruption(&name, |bytes| bytes[at] ^= 0x11);
         let (ran, after) = run_repair(&beach);
-        beach.damage(&name, |bytes| bytes[at] ^= 0x11);
+        beach.corruption(&name, |bytes| bytes[at] ^= 0x11);
 
         assert_eq!(ran.code, 6);
         let losses = ran.of_kind("loss");
@@ -359,9 +359,9 @@ fn a_damaged_table_costs_its_bad_block() {
     // The Bloom filter, the properties and the footer can be rebuilt from the data or the manifest.
     for part in ["filter", "properties"] {
         let at = dump.of_kind(part)[0]["offset"].as_u64().expect("an offset") as usize + 9;
-        beach.damage(&name, |bytes| bytes[at] ^= 0x11);
+        beach.corruption(&name, |bytes| bytes[at] ^= 0x11);
         let (ran, after) = run_repair(&beach);
-        beach.damage(&name, |bytes| bytes[at] ^= 0x11);
+        beach.corruption(&name, |bytes| bytes[at] ^= 0x11);
         // A Bloom filter is rebuilt from the keys, and verified against the stored checksum.
         let action = if part == "filter" { "copy" } else { "rewrite" };
         assert_eq!((ran.code, ran.of_kind("step")[0]["action"].as_str()), (0, Some(action)));
@@ -369,7 +369,7 @@ fn a_damaged_table_costs_its_bad_block() {
     }
 
     let at = dump.of_kind("header")[0]["footer_offset"].as_u64().expect("an offset") as usize;
-    beach.damage(&name, |bytes| bytes[at..].fill(0));
+    beach.corruption(&name, |bytes| bytes[at..].fill(0));
     let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 0, "{}", ran.out);
     assert!(after == before);
@@ -381,8 +381,8 @@ fn a_damaged_table_costs_its_bad_block() {
 #[test]
 fn a_lost_table_costs_its_keys() {
     /// A way to corrupt an SSTable, and the expected number of losses.
-    type Damage = (fn(&Beach, &str), usize);
-    let damages: [Damage; 3] = [
+    type Corruption = (fn(&Beach, &str), usize);
+    let corruptions: [Corruption; 3] = [
         (|beach, name| fs::remove_file(beach.path(name)).expect("gone"), 1),
         (
             |beach, name| {
@@ -397,20 +397,20 @@ fn a_lost_table_costs_its_keys() {
                 let dump = beach.run(SST, &["--json", &format!("sand/{name}")]);
                 let at =
                     dump.of_kind("index")[0]["offset"].as_u64().expect("an offset") as usize + 9;
-                beach.damage(name, |bytes| bytes[at] ^= 0x11);
+                beach.corruption(name, |bytes| bytes[at] ^= 0x11);
             },
             0,
         ),
     ];
 
-    for (damage, due) in damages {
+    for (corruption, due) in corruptions {
         let beach = Beach::busy();
         let before = content_now(&beach);
         let lsm = beach.run(BEACH, &["--db", "sand", "lsm", "--json"]);
         let table = lsm.of_kind("table").pop().expect("a table");
         let name = format!("{:06}.sst", table["number"].as_u64().expect("a number"));
 
-        damage(&beach, &name);
+        corruption(&beach, &name);
         let (ran, after) = run_repair(&beach);
         assert_eq!(ran.code, if due > 0 { 6 } else { 0 });
         let losses = ran.of_kind("loss");
@@ -430,13 +430,13 @@ fn several_kinds_of_corruption_are_repaired_together() {
     let beach = Beach::busy();
     let before = content_now(&beach);
     let table = beach.names(".sst").remove(0);
-    beach.damage(&table, |bytes| bytes[30] ^= 0x11);
-    let log = beach.names(".wal").pop().expect("a log");
-    let dump = beach.run(WAL, &["--json", &format!("sand/{log}")]);
+    beach.corruption(&table, |bytes| bytes[30] ^= 0x11);
+    let wal = beach.names(".wal").pop().expect("a log");
+    let dump = beach.run(WAL, &["--json", &format!("sand/{wal}")]);
     let batches: Vec<Value> =
         dump.of_kind("frame").into_iter().filter(|frame| frame["kind"] == "batch").collect();
     let last = batches.last().expect("a batch")["offset"].as_u64().expect("an offset") as usize;
-    beach.damage(&log, |bytes| bytes[last + 30] ^= 0x11);
+    beach.corruption(&wal, |bytes| bytes[last + 30] ^= 0x11);
     fs::remove_file(beach.path("CURRENT")).expect("gone");
     remove_manifests(&beach);
     let (ran, after) = run_repair(&beach);
@@ -454,7 +454,7 @@ fn several_kinds_of_corruption_are_repaired_together() {
 #[test]
 fn a_repair_replaces_nothing() {
     let beach = Beach::busy();
-    beach.damage("CURRENT", |bytes| bytes[12] ^= 4);
+    beach.corruption("CURRENT", |bytes| bytes[12] ^= 4);
     for target in ["sand", "."] {
         let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", target]);
         assert_eq!(ran.code, 2, "{}", ran.err);
@@ -531,7 +531,7 @@ fn a_gap_that_a_power_loss_explains_needs_no_repair() -> beachdb::Result<()> {
         }
     }
     let left = copy_after_kill(&vfs);
-    left.damage("000001.wal", |bytes| {
+    left.corruption("000001.wal", |bytes| {
         bytes.fill(0);
         bytes[..synced.len()].copy_from_slice(&synced);
     });

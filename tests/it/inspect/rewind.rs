@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use beachdb::KeyInterval;
 use beachdb::inspect::inventory::StoreView;
-use beachdb::inspect::log_history::LogHistory;
 use beachdb::inspect::rewind::{RewindItem, RewindQuery, RewindTotals, rewind};
+use beachdb::inspect::wal_history::WalHistory;
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::Vfs;
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
-use beachdb::{Attributes, Db, Durability, Error, Options, SeqNo, Snapshot, Strategy, WriteBatch};
+use beachdb::{
+    Attributes, Db, Durability, Error, KeyInterval, Options, SeqNo, Snapshot, Strategy, WriteBatch,
+};
 
 use crate::engine::history::{Dice, STRATEGIES, tiny};
 use crate::support::{by_tier, chosen_seeds};
@@ -219,7 +220,7 @@ impl ModelledStore {
     fn run(&self, query: &RewindQuery, copies: &[PathBuf]) -> RewindOutput {
         let take = |dir: &PathBuf| StoreView::take(&self.vfs, dir).expect("a view");
         let (view, copies) = (take(&self.dir), copies.iter().map(take).collect::<Vec<_>>());
-        let past = LogHistory::of(&self.vfs, &view).expect("the past");
+        let past = WalHistory::of(&self.vfs, &view).expect("the past");
         let mut output = RewindOutput::default();
         let rewound =
             rewind::<Error>(&self.vfs, (&view, &past), &copies, query, &|_| true, &mut |item| {
@@ -457,7 +458,7 @@ fn the_marker_of_a_longest_key_is_found_without_its_wal() {
 
 /// The retained WALs have every operation, so compactions lose no history.
 #[test]
-fn with_all_logs_everything_is_known() {
+fn with_all_wals_everything_is_known() {
     let mut store = ModelledStore::new(1, Strategy::Hybrid, 1 << 20);
     for round in 0..200 {
         let number = store.rng.below(KEYS);
@@ -519,8 +520,8 @@ fn a_version_that_a_reclaiming_job_dropped_is_unknown() {
 /// One byte of an SSTable or a retained WAL is corrupt, in the store and in the checkpoints that
 /// share the file.
 #[test]
-fn damage_makes_keys_unknown_and_none_wrong() {
-    let mut damaged = 0;
+fn corruption_makes_keys_unknown_and_none_wrong() {
+    let mut corrupt = 0;
     for seed in 0..by_tier(2, 20) {
         let mut store = ModelledStore::new(seed, Strategy::Hybrid, 20 << 10);
         for _ in 0..150 {
@@ -535,10 +536,10 @@ fn damage_makes_keys_unknown_and_none_wrong() {
         store.vfs.corrupt(file, flip).expect("damage");
         for at in (0..store.last().0.0).step_by(13).map(SeqNo) {
             store.check(&all_keys(), (at, at), &store.copies);
-            damaged += store.rewind(all_keys(), (at, at), &[]).totals.damaged;
+            corrupt += store.rewind(all_keys(), (at, at), &[]).totals.corrupt;
         }
     }
-    assert!(damaged > by_tier(0, 50), "{damaged}");
+    assert!(corrupt > by_tier(0, 50), "{corrupt}");
 }
 
 /// FIFO compaction removes values without any operation. The rewind must not conclude that they

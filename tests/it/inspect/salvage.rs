@@ -4,14 +4,14 @@ use super::stores::{BEACH, Beach, ToolOutput, WAL};
 use crate::support::by_tier;
 
 /// Returns the name of the store's only WAL.
-fn log(beach: &Beach) -> String {
+fn wal(beach: &Beach) -> String {
     beach.names(".wal").remove(0)
 }
 
 /// Salvages the store's WAL into the temporary file `good.wal`. Returns the output of the salvage,
 /// and the dump of that file.
 fn run_salvage(beach: &Beach) -> (ToolOutput, ToolOutput) {
-    let bad = format!("sand/{}", log(beach));
+    let bad = format!("sand/{}", wal(beach));
     let ran = beach.run(WAL, &["salvage", &bad, "-o", "good.wal", "--json"]);
     ran.assert_valid("salvage");
     let dump = beach.run(WAL, &["--ops", "--json", "good.wal"]);
@@ -24,9 +24,9 @@ fn run_salvage(beach: &Beach) -> (ToolOutput, ToolOutput) {
 /// reported, and the new WAL is intact.
 #[test]
 fn one_bad_byte_costs_at_most_one_record() {
-    let beach = Beach::log_of(3000);
-    let log = log(&beach);
-    let sound = beach.run(WAL, &["--json", &format!("sand/{log}")]);
+    let beach = Beach::wal_of(3000);
+    let wal = wal(&beach);
+    let sound = beach.run(WAL, &["--json", &format!("sand/{wal}")]);
     let frames: Vec<u64> = sound
         .of_kind("frame")
         .iter()
@@ -45,10 +45,10 @@ fn one_bad_byte_costs_at_most_one_record() {
     }
     for (at, index) in places.into_iter().skip(by_tier(30, 0)).take(by_tier(1, usize::MAX)) {
         let flip = |bytes: &mut Vec<u8>| bytes[at as usize] ^= 0xa5;
-        beach.damage(&log, flip);
+        beach.corruption(&wal, flip);
         let (ran, dump) = run_salvage(&beach);
-        let shown = beach.run(WAL, &["--json", "--ops", &format!("sand/{log}")]);
-        beach.damage(&log, flip);
+        let shown = beach.run(WAL, &["--json", "--ops", &format!("sand/{wal}")]);
+        beach.corruption(&wal, flip);
 
         let kept = if index.is_some() { 2999 } else { 3000 };
         assert_eq!(shown.code, 3, "{at:#x}");
@@ -86,14 +86,14 @@ fn the_summary_admits_a_loss_that_it_cannot_count() {
         (&[0, 2], "at least 1 operation"),
     ];
     for (corrupt_batches, missing) in cases {
-        let beach = Beach::log_of(5);
-        let log = log(&beach);
-        let path = format!("sand/{log}");
+        let beach = Beach::wal_of(5);
+        let wal = wal(&beach);
+        let path = format!("sand/{wal}");
         let mut batches = beach.run(WAL, &["--json", &path]).of_kind("frame");
         batches.retain(|frame| frame["kind"] == "batch");
         for &index in corrupt_batches {
             let offset = batches[index]["offset"].as_u64().expect("an offset");
-            beach.damage(&log, |bytes| bytes[offset as usize] ^= 0xa5);
+            beach.corruption(&wal, |bytes| bytes[offset as usize] ^= 0xa5);
         }
 
         let expected = format!("left out, {missing} missing\n");
@@ -110,9 +110,9 @@ fn the_summary_admits_a_loss_that_it_cannot_count() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn corruption_of_a_salvaged_wal_is_detected() {
-    let beach = Beach::log_of(20);
-    beach.damage(&log(&beach), |bytes| bytes[64 + 100..64 + 250].fill(0x33));
-    let bad = format!("sand/{}", log(&beach));
+    let beach = Beach::wal_of(20);
+    beach.corruption(&wal(&beach), |bytes| bytes[64 + 100..64 + 250].fill(0x33));
+    let bad = format!("sand/{}", wal(&beach));
     assert_eq!(beach.run(WAL, &["salvage", &bad, "-o", "good.wal"]).code, 6);
 
     let sound = beach.run(WAL, &["--json", "--ops", "good.wal"]);
@@ -124,9 +124,9 @@ fn corruption_of_a_salvaged_wal_is_detected() {
     let bytes = std::fs::read(&path).expect("the new log");
     let last = frames.last().expect("frames")["offset"].as_u64().expect("an offset") as usize;
     for at in (64..last).step_by(7) {
-        let mut damaged = bytes.clone();
-        damaged[at] ^= 0xa5;
-        std::fs::write(&path, damaged).expect("the new log");
+        let mut corrupt = bytes.clone();
+        corrupt[at] ^= 0xa5;
+        std::fs::write(&path, corrupt).expect("the new log");
         assert_eq!(beach.run(WAL, &["good.wal"]).code, 3, "{at:#x}");
     }
 
@@ -142,15 +142,15 @@ fn corruption_of_a_salvaged_wal_is_detected() {
 /// kept.
 #[test]
 fn a_torn_tail_is_dropped_and_no_loss() {
-    let beach = Beach::log_of(30);
+    let beach = Beach::wal_of(30);
     let (ran, dump) = run_salvage(&beach);
     assert_eq!((ran.code, dump.of_kind("op").len()), (0, 30));
-    let name = log(&beach);
+    let name = wal(&beach);
     let frames: Vec<_> =
         dump.of_kind("frame").into_iter().filter(|frame| frame["kind"] == "batch").collect();
     let offset = frames[29]["offset"].as_u64().expect("an offset") as usize;
     // Without the sync promises of a close frame, a partial last record is a torn tail.
-    beach.damage(&name, |bytes| {
+    beach.corruption(&name, |bytes| {
         bytes[offset + 20..].fill(0);
         // This byte belongs to a random checksum. If it were zero, it would count as unused space.
         bytes[offset + 19] |= 1;
@@ -165,8 +165,8 @@ fn a_torn_tail_is_dropped_and_no_loss() {
 /// Existing files are never replaced, a dry run creates nothing, and errors leave nothing behind.
 #[test]
 fn a_salvage_replaces_nothing() {
-    let beach = Beach::log_of(5);
-    let bad = format!("sand/{}", log(&beach));
+    let beach = Beach::wal_of(5);
+    let bad = format!("sand/{}", wal(&beach));
     let bytes = std::fs::read(beach.home().join(&bad)).expect("the log");
     let names = || {
         let entries = std::fs::read_dir(beach.home()).expect("a directory");
@@ -190,9 +190,9 @@ fn a_salvage_replaces_nothing() {
 /// The engine does not accept a salvaged WAL with a gap as complete.
 #[test]
 fn a_store_does_not_open_with_a_gap() {
-    let beach = Beach::log_of(40);
-    let name = log(&beach);
-    beach.damage(&name, |bytes| bytes[64 + 200] ^= 0xa5);
+    let beach = Beach::wal_of(40);
+    let name = wal(&beach);
+    beach.corruption(&name, |bytes| bytes[64 + 200] ^= 0xa5);
     let bad = format!("sand/{name}");
     assert_eq!(beach.run(WAL, &["salvage", &bad, "-o", "good.wal"]).code, 6);
     let size = std::fs::metadata(beach.path(&name)).expect("the log").len();
@@ -210,11 +210,11 @@ fn a_store_does_not_open_with_a_gap() {
 /// Only the header and the manifest have the id that verifies the frames, and a loose WAL has lost both.
 #[test]
 fn a_loose_wal_without_its_first_sector_keeps_the_later_writes() {
-    let beach = Beach::log_of(200);
-    let mut bytes = std::fs::read(beach.path(&log(&beach))).expect("the WAL");
+    let beach = Beach::wal_of(200);
+    let mut bytes = std::fs::read(beach.path(&wal(&beach))).expect("the WAL");
     bytes[..512].fill(0);
     std::fs::write(beach.home().join("loose.wal"), bytes).expect("a copy");
-    let whole = beach.run(WAL, &["--json", &format!("sand/{}", log(&beach))]).of_kind("frame");
+    let whole = beach.run(WAL, &["--json", &format!("sand/{}", wal(&beach))]).of_kind("frame");
     let is_kept = |frame: &&serde_json::Value| {
         frame["kind"] == "batch" && frame["offset"].as_u64() >= Some(512)
     };

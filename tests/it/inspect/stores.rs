@@ -91,7 +91,7 @@ impl Beach {
     }
 
     /// Creates a closed store whose WAL has `count` records of one put each.
-    pub(super) fn log_of(count: u32) -> Beach {
+    pub(super) fn wal_of(count: u32) -> Beach {
         let beach = Beach::new();
         let db = Db::open(beach.store()).expect("open");
         for n in 0..count {
@@ -125,7 +125,7 @@ impl Beach {
     }
 
     /// Changes the bytes of a file.
-    pub(super) fn damage(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn corruption(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let mut bytes = fs::read(self.path(name)).expect("the file");
         change(&mut bytes);
         fs::write(self.path(name), bytes).expect("the file");

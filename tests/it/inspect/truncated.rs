@@ -95,11 +95,11 @@ fn repair_saves_all_that_the_dump_shows_of_a_truncated_table() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn only_the_truncated_part_is_lost() {
-    let beach = Beach::log_of(3000);
+    let beach = Beach::wal_of(3000);
     let db = Options::new().old_logs_size(0).open(beach.store()).expect("open");
     db.flush().and(db.close()).expect("flush");
     let name = beach.names(".sst").remove(0);
-    beach.damage(&name, |bytes| bytes.truncate(bytes.len() / 2));
+    beach.corruption(&name, |bytes| bytes.truncate(bytes.len() / 2));
     let dump = beach.run(SST, &["--json", "--entries", &format!("sand/{name}")]);
     let entries = dump.of_kind("entry");
     let last = entries.last().expect("an entry")["key"].as_str().expect("a key").to_owned();

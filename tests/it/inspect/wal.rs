@@ -1,6 +1,6 @@
 //! `beach-walDump`, and the byte layout of a WAL.
 
-mod damaged;
+mod corrupt;
 mod dump;
 mod follow;
 mod hostile;

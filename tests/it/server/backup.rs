@@ -55,7 +55,7 @@ fn largest_table(store: &Path) -> PathBuf {
 
 /// Flips the bits of a file's middle byte. The file is replaced, so other hard links to it keep the
 /// old content.
-fn damage(file: &Path) {
+fn corruption(file: &Path) {
     let mut bytes = fs::read(file).expect("a file");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 0xff;
@@ -163,19 +163,19 @@ fn corrupt_files_are_neither_restored_nor_backed_up() {
     let (home, dir) = store();
     let (backups, then) = (home.path().join("backups"), home.path().join("then"));
     let made = [0; 3].map(|_| back_up(&dir, &backups, &[]));
-    damage(&largest_table(&made[2]));
+    corruption(&largest_table(&made[2]));
     let (code, out, error) = beach(&then, &["restore", text(&backups)]);
     assert_eq!((code, out.as_str()), (3, ""), "{error}");
     assert!(error.contains(text(&largest_table(&made[2]))), "{error}");
     assert!(error.ends_with(&format!("restore {}\n", made[1].display())), "{error}");
     assert!(!then.exists());
-    damage(&made[0].join("CURRENT"));
+    corruption(&made[0].join("CURRENT"));
     let (code, _, error) = beach(&then, &["restore", text(&made[0])]);
     assert!(code == 3 && error.contains(" repair -o "), "{error}");
     assert_eq!(beach(&then, &["restore", text(&made[1])]).0, 0);
     assert_eq!(beach(&then, &["scan"]), beach(&dir, &["scan"]));
 
-    damage(&largest_table(&dir));
+    corruption(&largest_table(&dir));
     let fresh = home.path().join("fresh");
     let (code, _, error) = beach(&dir, &["backup", text(&fresh)]);
     let table = largest_table(&dir).canonicalize().expect("a file");

@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::cli::{CliResult, CommandError, signals};
 use crate::cluster::record::{EntryContent, RaftEntry};
 use crate::inspect::find::{KeyQuery, past_versions};
-use crate::inspect::log_history::LogHistory;
+use crate::inspect::wal_history::WalHistory;
 use crate::inspect::{CLUSTER_INCOMING, CLUSTER_LOG};
 use crate::session;
 use crate::vfs::os::OsVfs;
@@ -25,7 +25,7 @@ pub(super) fn count_entries(member: &Path, is_wanted: impl Fn(&[u8]) -> bool) ->
     }
 
     let view = session::view(&dir)?;
-    let history = LogHistory::of(&OsVfs, &view)?;
+    let history = WalHistory::of(&OsVfs, &view)?;
     let everything = KeyQuery::Prefix(b"").query(/* now_ms */ 0, /* values */ true);
     let mut versions = past_versions(&OsVfs, (&view, &history), everything)?;
 

@@ -149,7 +149,7 @@ fn status(state: VersionFate) -> (Style, &'static str) {
         VersionFate::Expired => (DIM, "expired"),
         VersionFate::Unknown => (PLAIN, "unknown"),
         VersionFate::Hidden => (RED, "hidden"),
-        VersionFate::Dead(DeadReason::OldLog) => (DIM, "retained"),
+        VersionFate::Dead(DeadReason::OldWal) => (DIM, "retained"),
         VersionFate::Dead(_) => (DIM, "dead"),
     }
 }

@@ -57,7 +57,7 @@ impl RepairView for JsonView {
         let fill = plan.is_needed().then_some(filled);
 
         out.summary(fields!(
-            damaged: plan.findings.iter().filter(|found| found.is_damage()).count(),
+            damaged: plan.findings.iter().filter(|found| found.is_corruption()).count(),
             copied: count(RepairAction::Copy),
             rewritten: count(RepairAction::Rewrite),
             merged: count(RepairAction::Merge),

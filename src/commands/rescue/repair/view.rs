@@ -146,7 +146,7 @@ impl<'a> TextView<'a> {
     ) -> CliResult<()> {
         let mut print = |label: &str, text: String| print_labelled(out, label, LABEL_WIDTH, &text);
 
-        let corrupt = || plan.findings.iter().filter(|found| found.is_damage());
+        let corrupt = || plan.findings.iter().filter(|found| found.is_corruption());
         let paths: BTreeSet<_> = corrupt().map(|found| &found.path).collect();
         let files = match paths.first() {
             Some(path) if paths.len() == 1 => path.display().to_string(),
@@ -197,9 +197,10 @@ fn print_next_step(
 /// Prints the findings, the losses and the steps. Returns whether it showed all of them.
 fn print_plan(out: &mut Output, plan: &RepairPlan, recovered: &[Loss]) -> CliResult<bool> {
     let mut findings: Vec<_> = plan.findings.iter().collect();
-    findings.sort_by_key(|found| !found.is_damage());
+    findings.sort_by_key(|found| !found.is_corruption());
     let color = |is_certain: bool| if is_certain { RED } else { YELLOW };
-    let lines = findings.iter().map(|it| (color(it.is_damage()), finding::line(out, it))).collect();
+    let lines =
+        findings.iter().map(|it| (color(it.is_corruption()), finding::line(out, it))).collect();
     let has_all_findings = print_section(out, "Findings", lines)?;
     if !plan.is_needed() {
         return Ok(has_all_findings);

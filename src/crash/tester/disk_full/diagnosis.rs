@@ -32,7 +32,7 @@ impl FullDiskFailure {
         let mut seen = HashSet::new();
         for index in affected.map(|allocation| allocation.index) {
             if seen.insert(&self.run.record.calls[index].path)
-                && let Some(call) = self.earlier_damage(index)
+                && let Some(call) = self.earlier_corruption(index)
                 && self.is_starting_file(index)
                 && !self.is_renamed(index)
             {
@@ -54,7 +54,7 @@ impl FullDiskFailure {
             };
         }
 
-        match self.earlier_damage(first) {
+        match self.earlier_corruption(first) {
             Some(call) => Mistake::ChangedInPlace(call),
             None => Mistake::Unfinished,
         }
@@ -74,7 +74,7 @@ impl FullDiskFailure {
     }
 
     /// Returns the call that took the old contents away from the path of the call `index`.
-    fn earlier_damage(&self, index: usize) -> Option<usize> {
+    fn earlier_corruption(&self, index: usize) -> Option<usize> {
         let record = &self.run.record;
         let calls = &record.calls[..=index];
         let path = &calls[index].path;

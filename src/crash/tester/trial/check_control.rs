@@ -35,7 +35,7 @@ pub(crate) struct FinishedRun<'a> {
 }
 
 #[derive(Clone, Copy)]
-enum Damage {
+enum Corruption {
     Emptied,
     Garbled,
     Halved,
@@ -63,7 +63,7 @@ impl Trial<'_> {
             return Err(TestError::NoVerdict(doubt.to_owned()));
         }
         if !check.has_rejected() {
-            self.offer_damaged_files(check, run, &result)?;
+            self.offer_corrupt_files(check, run, &result)?;
         }
         if !check.has_rejected() && run.has_restarts && !run.lines.is_empty() {
             self.workspace.restore(&result.path())?;
@@ -80,7 +80,7 @@ impl Trial<'_> {
     }
 
     /// Damages the entries that the program has changed in one way after another, until the check rejects them.
-    fn offer_damaged_files(
+    fn offer_corrupt_files(
         &mut self,
         check: &UserCommand,
         run: &FinishedRun<'_>,
@@ -101,20 +101,20 @@ impl Trial<'_> {
         let parents: Vec<PathBuf> = parents.into_iter().map(Path::to_owned).collect();
 
         let whole = [
-            Damage::Emptied,
-            Damage::Garbled,
-            Damage::Halved,
-            Damage::OtherPermissions,
-            Damage::Removed,
+            Corruption::Emptied,
+            Corruption::Garbled,
+            Corruption::Halved,
+            Corruption::OtherPermissions,
+            Corruption::Removed,
         ]
         .map(|it| (it, &changed[..]));
-        let single = changed.chunks(1).take(REMOVALS_MAX).map(|entry| (Damage::Removed, entry));
-        for (damage, entries) in
-            whole.into_iter().chain(single).chain([(Damage::Removed, &parents[..])])
+        let single = changed.chunks(1).take(REMOVALS_MAX).map(|entry| (Corruption::Removed, entry));
+        for (corruption, entries) in
+            whole.into_iter().chain(single).chain([(Corruption::Removed, &parents[..])])
         {
             self.workspace.restore(&contents)?;
             for (number, entry) in entries.iter().enumerate() {
-                damage.apply(&self.workspace.path().join(entry), number)?;
+                corruption.apply(&self.workspace.path().join(entry), number)?;
             }
             self.offer(check, run.lines, run.exit_code)?;
             if check.has_rejected() {
@@ -133,33 +133,33 @@ impl Trial<'_> {
     }
 }
 
-impl Damage {
+impl Corruption {
     /// Each `number` gives other garbage, so that two equal files differ afterwards.
     fn apply(self, path: &Path, number: usize) -> TestResult {
         // The entry may have been removed together with its directory.
         let Some(found) = tree::find(path)? else { return Ok(()) };
-        if !found.is_file() && !matches!(self, Damage::Removed) {
+        if !found.is_file() && !matches!(self, Corruption::Removed) {
             return Ok(());
         }
 
         tree::grant_access(path.parent().unwrap_or(path))?;
         match self {
-            Damage::Emptied => replace(path, &found, "", 0),
-            Damage::Garbled => {
+            Corruption::Emptied => replace(path, &found, "", 0),
+            Corruption::Garbled => {
                 // The garbage is longer than the file, repeats its lines, and ends within a line.
                 let line = format!("garbled {number}\n");
                 let line_count = found.len().min(GARBAGE_SIZE_MAX) as usize / line.len() + 2;
                 let garbage = line.repeat(line_count) + "?";
                 replace(path, &found, &garbage, found.len().max(garbage.len() as u64))
             }
-            Damage::Halved if found.permissions().readonly() => Ok(()),
-            Damage::Halved => {
+            Corruption::Halved if found.permissions().readonly() => Ok(()),
+            Corruption::Halved => {
                 let opened = File::options().write(true).open(path);
                 let cut = opened.and_then(|file| file.set_len(found.len() / 2));
                 cut.map_err(TestError::file("write", path))
             }
-            Damage::OtherPermissions => tree::invert_permissions(path, &found),
-            Damage::Removed => tree::remove(path),
+            Corruption::OtherPermissions => tree::invert_permissions(path, &found),
+            Corruption::Removed => tree::remove(path),
         }
     }
 }

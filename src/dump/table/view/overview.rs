@@ -115,7 +115,7 @@ impl TableView for Overview {
             counts: Some([totals.read.entries, totals.read.tombstones]),
             seqnos: summary.seqnos,
             keys: summary.keys.unwrap_or_default(),
-            is_corrupt: totals.read.damaged > 0,
+            is_corrupt: totals.read.corrupt > 0,
             notes,
         });
         Ok(())
@@ -132,7 +132,7 @@ impl TableView for Overview {
             self.separate(dump.out)?;
             print_wrapped(dump.out, PLAIN, &text)?;
         }
-        dump.report_corrupt_file(dir, store.totals.read.damaged);
+        dump.report_corrupt_file(dir, store.totals.read.corrupt);
         dump.add_status(store.earlier_status);
         Ok(())
     }
@@ -182,7 +182,7 @@ impl Overview {
                 print_wrapped(dump.out, DIM, &format!("and {}", plural(omitted, "more entry")))?;
             }
         }
-        dump.report_corrupt_file(path, summary.totals.damaged);
+        dump.report_corrupt_file(path, summary.totals.corrupt);
         Ok(())
     }
 
@@ -222,7 +222,7 @@ impl Overview {
         }
 
         let totals = &summary.totals;
-        let readable = if totals.damaged > 0 { " readable" } else { "" };
+        let readable = if totals.corrupt > 0 { " readable" } else { "" };
         let tombstones = plural(totals.tombstones, "tombstone");
         let blocks = plural(totals.blocks, "data block");
         let entries = format!("{}{readable}, including {tombstones}, in {blocks}", totals.entries);
@@ -238,7 +238,7 @@ impl Overview {
         fact(out, "format", &summary.format)?;
 
         let label = format!("{:1$}", "integrity", LABEL_WIDTH + GAP_WIDTH);
-        let (color, integrity) = match totals.damaged {
+        let (color, integrity) = match totals.corrupt {
             0 if is_mismatched => {
                 (RED, "it is not the SSTable that the manifest records".to_owned())
             }
@@ -254,7 +254,7 @@ impl Overview {
         for found in &summary.findings {
             let FindingText { color, text } = FindingText::in_table(out, found);
             lines.push((color, text));
-            if self.next_step.is_none() && found.is_damage() {
+            if self.next_step.is_none() && found.is_corruption() {
                 self.next_step = finding::next_step(found);
             }
         }
@@ -268,7 +268,7 @@ impl Overview {
 
 fn print_totals(dump: &mut Dump<'_>, store: &StoreRows) -> CliResult<()> {
     let totals = &store.totals.read;
-    let (color, verdict) = verdict(dump, totals.damaged);
+    let (color, verdict) = verdict(dump, totals.corrupt);
     let text = format!(
         "total: {}, {}, {}, {}; {verdict}",
         plural(store.rows.len() as u64, "SSTable"),
@@ -284,7 +284,7 @@ fn compression(summary: &TableSummary) -> String {
     let content = summary.block_content_size;
     let stored = summary.block_stored_size;
     if summary.compressions.is_empty() {
-        let is_unknown = stored == 0 && summary.totals.damaged > 0;
+        let is_unknown = stored == 0 && summary.totals.corrupt > 0;
         return if is_unknown { "unknown" } else { "none" }.to_owned();
     }
     let names: Vec<&str> = summary.compressions.iter().map(String::as_str).collect();

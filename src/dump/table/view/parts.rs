@@ -41,7 +41,7 @@ impl TableView for PhysicalView {
         if totals.is_selection {
             counts += &format!(", {shown} selected, {} unchecked", plural(*unchecked, "byte"));
         }
-        dump.end_of_file(table.file.path(), &counts, read.damaged)
+        dump.end_of_file(table.file.path(), &counts, read.corrupt)
     }
 
     fn end_of_path(&mut self, dump: &mut Dump<'_>, path: &Path, is_empty: bool) -> CliResult<()> {

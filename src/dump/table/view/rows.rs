@@ -151,7 +151,7 @@ impl TableView for RowView {
             dump.out.line("")?;
         }
 
-        let (color, verdict) = verdict(dump, all.read.damaged);
+        let (color, verdict) = verdict(dump, all.read.corrupt);
         let entries = plural(self.entries, "entry");
         let tables = plural(dump.files, "SSTable");
         let selected = if self.is_selection { " selected" } else { "" };

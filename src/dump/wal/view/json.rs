@@ -13,8 +13,8 @@ use crate::dump::wal::frame::FramePart;
 use crate::dump::wal::keyspace_names::KeyspaceNames;
 use crate::dump::wal::operation::{Operation, Source};
 use crate::inspect::ingests::Ingest;
-use crate::inspect::unclosed::LogEnd;
-use crate::inspect::wal::LogTotals;
+use crate::inspect::unclosed::WalEnd;
+use crate::inspect::wal::WalTotals;
 use crate::inspect::{Op, utc};
 
 impl WalView for JsonView {
@@ -109,10 +109,10 @@ impl WalView for JsonView {
         &mut self,
         dump: &mut Dump<'_>,
         path: &Path,
-        totals: &LogTotals,
-        _: &LogEnd,
+        totals: &WalTotals,
+        _: &WalEnd,
     ) -> CliResult<()> {
-        dump.report_corrupt_file(path, totals.damaged);
+        dump.report_corrupt_file(path, totals.corrupt);
         Ok(())
     }
 }

@@ -13,9 +13,9 @@ use crate::dump::wal::keyspace_names::KeyspaceNames;
 use crate::dump::wal::operation::{Operation, Source};
 use crate::dump::{Dump, attributes_text};
 use crate::inspect::ingests::Ingest;
-use crate::inspect::unclosed::LogEnd;
+use crate::inspect::unclosed::WalEnd;
 use crate::inspect::utc;
-use crate::inspect::wal::LogTotals;
+use crate::inspect::wal::WalTotals;
 use crate::text::encode::printable;
 use crate::{Attributes, Keyspace};
 
@@ -72,8 +72,8 @@ impl WalView for PhysicalView {
         &mut self,
         dump: &mut Dump<'_>,
         path: &Path,
-        totals: &LogTotals,
-        _: &LogEnd,
+        totals: &WalTotals,
+        _: &WalEnd,
     ) -> CliResult<()> {
         let range = match (totals.first_seqno, totals.last_seqno) {
             (Some(first), Some(last)) => format!(" (seqno {first}..{last})"),
@@ -89,7 +89,7 @@ impl WalView for PhysicalView {
         let batches = plural(totals.batches, "batch");
         let ops = plural(totals.ops, "operation");
         let counts = format!("{frames}, {batches}, {ops}{range}{missing}{gaps}");
-        dump.end_of_file(path, &counts, totals.damaged)
+        dump.end_of_file(path, &counts, totals.corrupt)
     }
 }
 

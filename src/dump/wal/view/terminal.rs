@@ -17,8 +17,8 @@ use crate::dump::{Dump, hex_dump};
 use crate::inspect::Finding;
 use crate::inspect::frames::{Hole, HoleClass};
 use crate::inspect::ingests::Ingest;
-use crate::inspect::unclosed::LogEnd;
-use crate::inspect::wal::LogTotals;
+use crate::inspect::unclosed::WalEnd;
+use crate::inspect::wal::WalTotals;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 
@@ -52,18 +52,18 @@ impl FrameView for TerminalView {
     fn begin_path(&mut self, _: &mut Dump<'_>, _: &Path) {}
 
     fn header(&mut self, dump: &mut Dump<'_>, header: &dyn HeaderPart) -> CliResult<()> {
-        let FileFacts { path, engines, is_retained, damage, .. } = header.facts();
+        let FileFacts { path, engines, is_retained, corruption, .. } = header.facts();
         let retained = if is_retained { "retained " } else { "" };
         let writer =
             engines.map_or(String::new(), |engines| format!(" ({retained}WAL of {engines})"));
         self.begin_file(dump.out, format!("{}{writer}", path.display()))?;
 
-        let Some(found) = damage else { return Ok(()) };
+        let Some(found) = corruption else { return Ok(()) };
         self.finding(dump.out, found, "Notice", "")
     }
 
     fn hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
-        let is_torn_tail = hole.class == HoleClass::TornTail && !hole.is_damage();
+        let is_torn_tail = hole.class == HoleClass::TornTail && !hole.is_corruption();
         self.torn_tails += u64::from(is_torn_tail);
         let found = hole.finding.clone().at(hole.offset, hole.size);
         let label = if is_torn_tail { "Torn tail" } else { "Hole" };
@@ -118,7 +118,7 @@ impl WalView for TerminalView {
     /// Shows the start of a corrupt region as text, which often still has a key.
     fn unverified_bytes(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
         let out = &mut *dump.out;
-        if !hole.is_damage() || hole.class == HoleClass::ZeroFilled {
+        if !hole.is_corruption() || hole.class == HoleClass::ZeroFilled {
             return Ok(());
         }
         // A flush may have renamed the WAL meanwhile.
@@ -158,15 +158,15 @@ impl WalView for TerminalView {
         &mut self,
         dump: &mut Dump<'_>,
         path: &Path,
-        totals: &LogTotals,
-        end: &LogEnd,
+        totals: &WalTotals,
+        end: &WalEnd,
     ) -> CliResult<()> {
         self.is_record_skipped = false;
         if !self.is_following {
             self.notices.extend(unclosed_notice(end));
         }
         self.table.flush(dump.out)?;
-        dump.report_corrupt_file(path, totals.damaged);
+        dump.report_corrupt_file(path, totals.corrupt);
         Ok(())
     }
 
@@ -203,7 +203,7 @@ impl WalView for TerminalView {
 
         let others = [
             (ingests, "ingest"),
-            (all.damaged, "corrupt region"),
+            (all.corrupt, "corrupt region"),
             (all.ops_missing, "missing operation"),
             (all.gaps, "gap"),
             (self.torn_tails, "torn tail"),
@@ -211,7 +211,7 @@ impl WalView for TerminalView {
         ];
         let others = others.into_iter().filter(|(count, _)| *count > 0);
         parts.extend(others.map(|(count, word)| plural(count, word)));
-        let (color, verdict) = dump.verdict(all.damaged, "no corruption");
+        let (color, verdict) = dump.verdict(all.corrupt, "no corruption");
         parts.extend(verdict.map(str::to_owned));
         let history = summary.history_text().map_or(String::new(), |text| format!("; {text}"));
 
@@ -223,7 +223,7 @@ impl WalView for TerminalView {
         }
         // A corrupt store does not open, and `--stats` has this view even in a plain pipe.
         let is_plain_pipe = stats.is_some() && !dump.out.is_terminal();
-        if dump.status != Status::Damage && !is_plain_pipe {
+        if dump.status != Status::Corruption && !is_plain_pipe {
             for notice in &self.notices {
                 print_wrapped(dump.out, YELLOW, notice)?;
             }

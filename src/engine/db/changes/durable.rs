@@ -7,11 +7,11 @@
 use std::collections::VecDeque;
 
 use super::frames::{FeedDir, FeedFile, Trail};
-use crate::engine::tree::log_history::LogHistory;
+use crate::engine::tree::wal_history::WalHistory;
 use crate::error::{Error, FOREIGN_POSITION, Result};
-use crate::format::edit::{DroppedLog, Edit, IngestId, Reason};
+use crate::format::edit::{DroppedWal, Edit, IngestId, Reason};
 use crate::format::filename::{self, FileName};
-use crate::format::frame::{FrameKind, LogRecord};
+use crate::format::frame::{FrameKind, WalRecord};
 use crate::format::table::TableMeta;
 use crate::record;
 use crate::types::{FileNumber, SeqNo};
@@ -41,12 +41,12 @@ pub(super) struct PastIngest {
 
 #[derive(Debug, Default)]
 pub(super) struct DurableHistory {
-    pub(super) history: LogHistory,
+    pub(super) history: WalHistory,
     pub(super) ingests: VecDeque<PastIngest>,
     /// The manifests that recorded the ingests before this sequence number are gone, or not read.
     pub(super) ingests_known_from: SeqNo,
     /// Likewise for the WALs before this number. `history` may still list some of them.
-    pub(super) logs_known_from: FileNumber,
+    pub(super) wals_known_from: FileNumber,
     /// All WAL data before this file number and offset is on stable storage.
     pub(super) synced: (FileNumber, u64),
     /// The manifest whose edits are being read.
@@ -75,16 +75,16 @@ pub(super) struct DurableHistory {
 impl DurableHistory {
     /// Starts at `offset` in the WAL `log`, with the manifest that was current when that WAL was
     /// created.
-    pub(super) fn open(dir: &FeedDir, log: FileNumber, offset: u64) -> Result<DurableHistory> {
+    pub(super) fn open(dir: &FeedDir, wal: FileNumber, offset: u64) -> Result<DurableHistory> {
         let current = current_manifest(dir)?;
         let mut oldest = first_edit(dir, current)?.ok_or_else(replaced)?;
-        while oldest.edit.next_file > Some(log)
+        while oldest.edit.next_file > Some(wal)
             && let Some(older) = previous_first_edit(dir, &oldest)?
         {
             oldest = older;
         }
 
-        let mut durable = DurableHistory { ahead: dir.log(log)?, ..DurableHistory::default() };
+        let mut durable = DurableHistory { ahead: dir.wal(wal)?, ..DurableHistory::default() };
         durable.ahead.tail.offset = durable.ahead.tail.offset.max(offset);
         durable.start_at(oldest);
         Ok(durable)
@@ -95,21 +95,21 @@ impl DurableHistory {
     pub(super) fn record_promises(
         &mut self,
         dir: &FeedDir,
-        log: Option<(FileNumber, u64)>,
+        wal: Option<(FileNumber, u64)>,
         manifest: (FileNumber, u64),
     ) -> Result<()> {
         let (number, _) = manifest;
         let is_behind = |durable: &Self| (durable.manifest, durable.manifest_offset) < manifest;
         self.read_manifests(dir, number, is_behind)?;
-        self.synced = self.synced.max(log.unwrap_or_default());
+        self.synced = self.synced.max(wal.unwrap_or_default());
         Ok(())
     }
 
     /// Reads manifest edits up to the edit that dropped `log`, a WAL whose file is gone. That edit
     /// is safe to read, because it was durable before the file was removed.
-    pub(super) fn read_until_dropped(&mut self, dir: &FeedDir, log: FileNumber) -> Result<()> {
+    pub(super) fn read_until_dropped(&mut self, dir: &FeedDir, wal: FileNumber) -> Result<()> {
         let is_live = |durable: &Self| {
-            durable.history.logs.get(&log).is_some_and(|it| it.dropped_at.is_none())
+            durable.history.wals.get(&wal).is_some_and(|it| it.dropped_at.is_none())
         };
         let current = current_manifest(dir)?;
         self.read_manifests(dir, current, is_live)
@@ -160,10 +160,10 @@ impl DurableHistory {
         while let Some(first) = next
             && first.manifest > self.manifest
         {
-            if DroppedLog::decode_all(&first.encoded).is_some() {
+            if DroppedWal::decode_all(&first.encoded).is_some() {
                 // Start again from the WALs that this edit lists. The edits that tracked the other
                 // WALs have been removed.
-                self.history.logs.clear();
+                self.history.wals.clear();
                 self.start_at(first);
                 return Ok(true);
             }
@@ -188,7 +188,7 @@ impl DurableHistory {
 
     /// Applies the first edit of a manifest, without the edits of the earlier manifests.
     fn start_at(&mut self, first: PositionedEdit) {
-        self.logs_known_from = first.edit.next_file.unwrap_or_default();
+        self.wals_known_from = first.edit.next_file.unwrap_or_default();
         self.apply_edit(first);
         self.ingests_known_from = self.history.flushed;
     }
@@ -221,10 +221,10 @@ impl DurableHistory {
     /// was found.
     pub(super) fn read_next_mark(&mut self, dir: &FeedDir) -> Result<bool> {
         loop {
-            let log = self.ahead.number;
+            let wal = self.ahead.number;
             let offset = self.ahead.tail.offset;
             let Some(head) = self.ahead.head()? else {
-                let Some(next) = self.next_log(dir)? else { return Ok(false) };
+                let Some(next) = self.next_wal(dir)? else { return Ok(false) };
                 // The current WAL may have received its last frames in the meantime.
                 if self.ahead.head()?.is_none() {
                     if dir.by_path.is_some() {
@@ -244,18 +244,18 @@ impl DurableHistory {
             let mut promise = None;
             if matches!(head.kind, FrameKind::Mark | FrameKind::Close) {
                 if let Some(payload) = self.ahead.payload(&head)?
-                    && let Ok(record) = LogRecord::decode(head.kind, offset, payload)
+                    && let Ok(record) = WalRecord::decode(head.kind, offset, payload)
                 {
                     promise = record.manifest_promise();
                 }
                 // The sync mark is incomplete. If a later WAL exists, a crash tore the frame.
                 // Otherwise the writer is still writing it.
-                if promise.is_none() && self.next_log(dir)?.is_none() {
+                if promise.is_none() && self.next_wal(dir)?.is_none() {
                     return Ok(false);
                 }
             }
             if let Some(manifest) = promise {
-                let synced = (head.synced_upto > 0).then_some((log, head.synced_upto));
+                let synced = (head.synced_upto > 0).then_some((wal, head.synced_upto));
                 self.record_promises(dir, synced, manifest)?;
             }
 
@@ -280,7 +280,7 @@ impl DurableHistory {
 
     /// Returns the next WAL that contains a frame. If there is one, the current WAL is no longer
     /// being written.
-    fn next_log(&mut self, dir: &FeedDir) -> Result<Option<FeedFile>> {
+    fn next_wal(&mut self, dir: &FeedDir) -> Result<Option<FeedFile>> {
         // Avoid listing the directory. A writer in this process ends each WAL with an end frame, so
         // there is no later WAL until that frame has been read.
         if self.was_newest && !self.is_ended && dir.by_path.is_none() {
@@ -301,7 +301,7 @@ impl DurableHistory {
         let names = dir.vfs().list(&dir.files.dir)?;
         let mut later = Vec::new();
         for name in &names {
-            if let FileName::Log(number) | FileName::OldLog(number) = filename::parse(name)
+            if let FileName::Log(number) | FileName::OldWal(number) = filename::parse(name)
                 && number > self.ahead.number
             {
                 later.push(number);
@@ -312,9 +312,9 @@ impl DurableHistory {
         self.listed_at = may_skip.then_some(manifest);
 
         for number in later {
-            let mut log = dir.log(number)?;
-            if log.head()?.is_some() {
-                return Ok(Some(log));
+            let mut wal = dir.wal(number)?;
+            if wal.head()?.is_some() {
+                return Ok(Some(wal));
             }
         }
         self.was_newest = true;

@@ -51,23 +51,23 @@ impl FeedDir {
     }
 
     /// Opens a live or retained WAL. If the file is gone, the reader yields no frames.
-    pub(super) fn log(&self, number: FileNumber) -> Result<FeedFile> {
-        let live = self.open(number, &self.files.log_path(number), FileKind::Wal)?;
+    pub(super) fn wal(&self, number: FileNumber) -> Result<FeedFile> {
+        let live = self.open(number, &self.files.wal_path(number), FileKind::Wal)?;
         if live.file.is_some() {
             return Ok(live);
         }
-        self.open(number, &self.files.path(filename::old_log(number)), FileKind::Wal)
+        self.open(number, &self.files.path(filename::old_wal(number)), FileKind::Wal)
     }
 
     /// Opens a WAL again by its name. Returns `None` if it is gone.
     ///
     /// # Errors
     /// [`crate::Error::BeginAgain`] if that file does not have the frames that were read last.
-    pub(super) fn reopen(&self, log: &FeedFile) -> Result<Option<Arc<dyn File>>> {
-        let mut again = self.log(log.number)?;
+    pub(super) fn reopen(&self, wal: &FeedFile) -> Result<Option<Arc<dyn File>>> {
+        let mut again = self.wal(wal.number)?;
         let is_same = again.file.is_none()
-            || log.file.is_none()
-            || (again.tail.id == log.tail.id && again.seek_past(log.trail())?);
+            || wal.file.is_none()
+            || (again.tail.id == wal.tail.id && again.seek_past(wal.trail())?);
         if is_same { Ok(again.file) } else { Err(replaced()) }
     }
 
@@ -79,7 +79,7 @@ impl FeedDir {
         let mut opened = FeedFile { number, ..FeedFile::default() };
         opened.tail.offset = FIRST_FRAME;
         if let Some(file) = open_if_exists(self.vfs(), path)?
-            && let Some(header) = record::none_if_damaged(record::read_header(&*file, kind))?
+            && let Some(header) = record::none_if_corrupt(record::read_header(&*file, kind))?
             && header.store == self.files.store
         {
             opened.file = Some(file);

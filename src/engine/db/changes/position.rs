@@ -13,7 +13,7 @@ use crate::types::{FileNumber, SeqNo};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangePosition {
     pub(super) seqno: SeqNo,
-    pub(super) log: FileNumber,
+    pub(super) wal: FileNumber,
     /// Ties the position to one store and WAL: the XOR of the WAL's random id, the store's random
     /// id and the sequence number.
     pub(super) history: u64,
@@ -32,8 +32,8 @@ impl ChangePosition {
 
 impl fmt::Display for ChangePosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ChangePosition { seqno, log, history, trail: Trail { first, last, checksum } } = self;
-        write!(f, "{}-{}-{last}-{history:016x}{checksum:08x}", seqno.0, log.0)?;
+        let ChangePosition { seqno, wal, history, trail: Trail { first, last, checksum } } = self;
+        write!(f, "{}-{}-{last}-{history:016x}{checksum:08x}", seqno.0, wal.0)?;
         // The suffix is omitted if the fingerprint covers one frame, as in all positions from
         // earlier BeachDB versions.
         if first != last {
@@ -60,7 +60,7 @@ impl FromStr for ChangePosition {
 
 fn parse(text: &str) -> Option<ChangePosition> {
     let parts: Vec<&str> = text.splitn(6, '-').collect();
-    let [seqno, log, last, ids, ref suffix @ ..] = parts[..] else { return None };
+    let [seqno, wal, last, ids, ref suffix @ ..] = parts[..] else { return None };
     let first = match suffix {
         [] => last,
         [first] => first,
@@ -75,7 +75,7 @@ fn parse(text: &str) -> Option<ChangePosition> {
     }
     Some(ChangePosition {
         seqno: SeqNo(number(seqno)?),
-        log: FileNumber(number(log)?),
+        wal: FileNumber(number(wal)?),
         history: (ids >> 32) as u64,
         trail,
     })

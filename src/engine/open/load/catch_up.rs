@@ -7,11 +7,11 @@
 use std::path::Path;
 
 use super::replay::{replay_batch, replay_time};
-use super::{LoadedStore, apply_edit, check_tables_exist, check_unlisted_logs, open_log};
+use super::{LoadedStore, apply_edit, check_tables_exist, check_unlisted_wals, open_wal};
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::{Error, Result};
 use crate::format::coding::crc32;
-use crate::format::frame::{FrameKind, LogRecord};
+use crate::format::frame::{FrameKind, WalRecord};
 use crate::record::{self, Tail};
 use crate::types::{FileId, SeqNo};
 use crate::vfs::{Access, File, Vfs};
@@ -63,25 +63,25 @@ impl LoadedStore {
             read_frames(&*self.manifest_file, manifest.id, &mut self.manifest_end, on_edit)?;
         self.names = vfs.list(dir)?;
         check_tables_exist(dir, &self.state, &self.names)?;
-        check_unlisted_logs(vfs, dir, self.store.id, &self.state, &self.names)?;
+        check_unlisted_wals(vfs, dir, self.store.id, &self.state, &self.names)?;
 
         // An ingest uses a sequence number without writing a WAL record, so the manifest may be
         // ahead.
         self.last_seqno = self.last_seqno.max(self.state.last_seqno);
-        let are_logs_whole = match self.read_logs(vfs, dir)? {
+        let are_wals_whole = match self.read_wals(vfs, dir)? {
             CaughtUp::Fully => true,
             CaughtUp::Partly => false,
             CaughtUp::Lost => return Ok(CaughtUp::Lost),
         };
 
         self.fingerprints = self.compute_fingerprints()?;
-        Ok(if is_manifest_whole && are_logs_whole { CaughtUp::Fully } else { CaughtUp::Partly })
+        Ok(if is_manifest_whole && are_wals_whole { CaughtUp::Fully } else { CaughtUp::Partly })
     }
 
     /// Replays the data appended to the WALs. Returns [`CaughtUp::Lost`] if the manifest's list of
     /// WALs has changed other than by adding new WALs at the end.
-    fn read_logs(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<CaughtUp> {
-        if self.state.logs.len() < self.logs.len() {
+    fn read_wals(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<CaughtUp> {
+        if self.state.logs.len() < self.wals.len() {
             return Ok(CaughtUp::Lost);
         }
         let manifest_read_to = (self.manifest_header.number, self.manifest_end);
@@ -100,26 +100,26 @@ impl LoadedStore {
         };
 
         for (index, listed) in self.state.logs.values().enumerate() {
-            if index == self.logs.len() {
+            if index == self.wals.len() {
                 // This WAL is new. Only open it here, since the code below reads its frames.
                 let scan_nothing = |file: &dyn File, header: &_, _| {
                     record::scan_log(file, header, Some(FIRST_FRAME), &mut |_, _, _| Ok(()))
                 };
-                let log =
-                    open_log(vfs, dir, self.store.id, listed.clone(), Access::Read, scan_nothing)?;
-                self.logs.push(log);
+                let wal =
+                    open_wal(vfs, dir, self.store.id, listed.clone(), Access::Read, scan_nothing)?;
+                self.wals.push(wal);
             }
-            let log = &mut self.logs[index];
-            if log.meta.id != listed.meta.id || log.facts.recorded_end != listed.end {
+            let wal = &mut self.wals[index];
+            if wal.meta.id != listed.meta.id || wal.facts.recorded_end != listed.end {
                 return Ok(CaughtUp::Lost);
             }
-            if log.facts.ending().is_complete() {
+            if wal.facts.ending().is_complete() {
                 continue;
             }
 
             let writer = &mut self.memtable_writer;
             let last_seqno = &mut self.last_seqno;
-            let scan = &mut log.facts.scan;
+            let scan = &mut wal.facts.scan;
             let mut manifest_synced_to = None;
             let mut has_ended = false;
             let on_frame = |at, kind, payload: &[u8]| {
@@ -129,7 +129,7 @@ impl LoadedStore {
                         writer.publish_ranges(Some(&reader_before));
                     }
                     FrameKind::Mark | FrameKind::Close => {
-                        let record = LogRecord::decode(kind, at, payload)?;
+                        let record = WalRecord::decode(kind, at, payload)?;
                         manifest_synced_to = manifest_synced_to.max(record.manifest_promise());
                     }
                     FrameKind::Time => {
@@ -142,7 +142,7 @@ impl LoadedStore {
                 }
                 Ok(())
             };
-            let is_whole = read_frames(&*log.file, scan.header.id, &mut scan.valid_end, on_frame)?;
+            let is_whole = read_frames(&*wal.file, scan.header.id, &mut scan.valid_end, on_frame)?;
             scan.ended = has_ended;
 
             // Retry if a frame is incomplete. Also retry if the WAL refers to synced manifest edits
@@ -164,9 +164,9 @@ impl LoadedStore {
     /// Returns a checksum for each file, over its header and the last bytes read. The list is empty
     /// if a file was removed or replaced.
     fn compute_fingerprints(&self) -> Result<Vec<u32>> {
-        let logs = self.logs.iter().map(|log| (&log.file, log.facts.scan.valid_end));
+        let wals = self.wals.iter().map(|wal| (&wal.file, wal.facts.scan.valid_end));
         let mut fingerprints = Vec::new();
-        for (file, end) in [(&self.manifest_file, self.manifest_end)].into_iter().chain(logs) {
+        for (file, end) in [(&self.manifest_file, self.manifest_end)].into_iter().chain(wals) {
             if !file.is_in_place()? {
                 return Ok(Vec::new());
             }

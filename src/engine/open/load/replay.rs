@@ -52,7 +52,7 @@ impl<'a> Replay<'a> {
 
     /// Scans a WAL. If all earlier WALs were complete (`gapless`), also replays it up to the first
     /// bad frame.
-    pub(super) fn log(
+    pub(super) fn wal(
         &mut self,
         file: &dyn File,
         header: &Header,

@@ -128,9 +128,9 @@ impl StoreWriter {
         self.install_flush(immutable, flush, &tables)?;
 
         // Step 5: keep the memtable's WALs as retained WALs, which recovery never replays.
-        self.retained_wals.keep(&self.reader.files, &immutable.logs, self.queue.is_closed());
-        if let Some(log) = immutable.logs.last() {
-            self.retained_wals.trim_when_closed(*log, immutable.log_size);
+        self.retained_wals.keep(&self.reader.files, &immutable.wals, self.queue.is_closed());
+        if let Some(wal) = immutable.wals.last() {
+            self.retained_wals.trim_when_closed(*wal, immutable.log_size);
         }
         drop(rename_guard);
 
@@ -166,7 +166,7 @@ impl StoreWriter {
             job,
             // Guarantee S7: sequence numbers are never reused, so the manifest records the last one.
             last_seqno: Some(immutable.last_seqno),
-            logs_dropped: immutable.logs.clone(),
+            logs_dropped: immutable.wals.clone(),
             tables_added: tables.iter().map(|table| (Level(0), table.clone())).collect(),
             ..Edit::default()
         };
@@ -219,7 +219,7 @@ impl StoreWriter {
             memtable,
             readers: &snapshot_seqnos,
             job: flush.job,
-            logs: &immutable.logs,
+            wals: &immutable.wals,
             compression: self.flush_compression(immutable, &flush.series),
             filter: flush.filter.as_ref(),
             split_keys: &flush.series.split_keys,
@@ -318,11 +318,11 @@ impl StoreWriter {
     /// its disk space while it is open.
     pub(crate) fn close_flushed_wals(&self, write_state: &mut WriteState) {
         let current = self.reader.superversion.load();
-        let logs = match current.immutables.last() {
-            Some(oldest) => &oldest.logs,
-            None => &write_state.memtable_logs,
+        let wals = match current.immutables.last() {
+            Some(oldest) => &oldest.wals,
+            None => &write_state.memtable_wals,
         };
-        if let Some(oldest) = logs.first() {
+        if let Some(oldest) = wals.first() {
             write_state.wal.forget_before(*oldest);
         }
     }

@@ -21,7 +21,7 @@ use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
 use crate::error::Result;
 use crate::format::table::Handle;
-use crate::record::none_if_damaged;
+use crate::record::none_if_corrupt;
 use crate::runtime::probe::Probe;
 use crate::types::{FileNumber, SeqNo};
 
@@ -306,7 +306,7 @@ fn hidden_at_most(
 fn block_of(version: &Version, key: &[u8]) -> Result<Option<(FileNumber, Handle)>> {
     for file in version.candidates(key) {
         // Reads of a corrupt SSTable report the error.
-        let found = none_if_damaged(file.table().and_then(|table| table.block_of(key)))?;
+        let found = none_if_corrupt(file.table().and_then(|table| table.block_of(key)))?;
         if let Some(block) = found.flatten() {
             return Ok(Some((file.meta.number, block)));
         }

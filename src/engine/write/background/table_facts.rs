@@ -12,7 +12,7 @@ use crate::format::block::TRAILER_SIZE;
 use crate::format::key::Trailer;
 use crate::format::table::Properties;
 use crate::format::{BottomCompression, ZSTD_VERSION, bloom_filter};
-use crate::record::none_if_damaged;
+use crate::record::none_if_corrupt;
 use crate::types::FileNumber;
 
 impl StoreWriter {
@@ -23,7 +23,7 @@ impl StoreWriter {
         tables: &BTreeSet<FileNumber>,
     ) -> Result<()> {
         for file in version.tables().filter(|file| tables.contains(&file.meta.number)) {
-            let facts = none_if_damaged(self.facts_of(file, version))?.unwrap_or_default();
+            let facts = none_if_corrupt(self.facts_of(file, version))?.unwrap_or_default();
             self.compactions.state.lock().facts.insert(file.meta.number, facts);
         }
         Ok(())

@@ -46,10 +46,10 @@ impl PebbleBlobFile {
         let mut blocks = ForeignBlocks::new(format);
         let index = match footer {
             Some((index, _)) => {
-                blocks.read_decoded(&table, index, Code::BlobDamaged, "index", Some, notes)?
+                blocks.read_decoded(&table, index, Code::BlobCorrupt, "index", Some, notes)?
             }
             None => {
-                notes.findings.push(table.finding(Code::BlobDamaged, "it has no intact footer"));
+                notes.findings.push(table.finding(Code::BlobCorrupt, "it has no intact footer"));
                 None
             }
         };
@@ -76,7 +76,7 @@ impl PebbleBlobFile {
         if self.current != place {
             let size = place.end.saturating_sub(place.start).saturating_sub(TRAILER_SIZE);
             let block = ForeignHandle { offset: place.start, size };
-            let report = self.table.block_reporter(Code::BlobDamaged, "value block", block);
+            let report = self.table.block_reporter(Code::BlobCorrupt, "value block", block);
             if !self.blocks.read(&self.table, block, &mut self.content, &report, notes)? {
                 self.content.clear();
             }

@@ -174,7 +174,7 @@ impl ForeignTable {
         let ignored = &mut ForeignNotes::default();
         let mut read_block = |handle| {
             let mut blocks = ForeignBlocks::new(head.format);
-            let code = Code::IndexDamaged;
+            let code = Code::IndexCorrupt;
             blocks.read_decoded(self, handle, code, "block", ForeignEntries::new, ignored)
         };
         let is_internal = |key: &[u8]| {
@@ -209,7 +209,7 @@ impl ForeignTable {
         if decoded.is_err()
             && let Some((footer, (byte, bit))) = ForeignFooter::repair_bit_flip(&end, self.size)
         {
-            let found = self.finding(Code::FooterDamaged, "footer: checksum mismatch");
+            let found = self.finding(Code::FooterCorrupt, "footer: checksum mismatch");
             let found = found.at(footer.offset, self.size - footer.offset);
             note_flip(found, offset + byte as u64, bit, notes);
             return Ok(Some(footer));
@@ -218,7 +218,7 @@ impl ForeignTable {
         let footer = none_if_malformed(&*self.file.file, decoded)?;
         if footer.is_none() {
             let what = "it has no footer; its blocks are found by their checksums";
-            notes.findings.push(self.finding(Code::FooterDamaged, what));
+            notes.findings.push(self.finding(Code::FooterCorrupt, what));
         }
         Ok(footer)
     }
@@ -233,7 +233,7 @@ impl ForeignTable {
         // meta index. Rely on this only in a LevelDB store, because a standalone SSTable in this
         // format may come from an early RocksDB.
         let is_plain = head.format.dialect == Dialect::LevelDb;
-        let code = if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged };
+        let code = if is_plain { Code::FilterCorrupt } else { Code::PropertiesCorrupt };
         match blocks.read_decoded(
             self,
             footer.meta,
@@ -265,7 +265,7 @@ impl ForeignTable {
             ForeignProperties::decode(block)
         };
         head.properties = blocks
-            .read_decoded(self, handle, Code::PropertiesDamaged, "properties", decode, notes)?
+            .read_decoded(self, handle, Code::PropertiesCorrupt, "properties", decode, notes)?
             .unwrap_or_default();
         Ok(!head.properties.0.is_empty() && head.index().is_some())
     }
@@ -325,7 +325,7 @@ impl ForeignTable {
         let deletions = blocks.read_decoded(
             self,
             block,
-            Code::BlockDamaged,
+            Code::BlockCorrupt,
             "range deletions",
             decode,
             notes,
@@ -356,12 +356,12 @@ impl ForeignTable {
             if name.starts_with("partitionedfilter.") {
                 let decode = |it| handles(it, encoding);
                 parts = blocks
-                    .read_decoded(self, handle, Code::FilterDamaged, "filter", decode, notes)?
+                    .read_decoded(self, handle, Code::FilterCorrupt, "filter", decode, notes)?
                     .unwrap_or_default();
             }
             let name = if name.contains("filter.") { "filter" } else { name };
             for part in parts {
-                let report = self.block_reporter(Code::FilterDamaged, name, part);
+                let report = self.block_reporter(Code::FilterCorrupt, name, part);
                 blocks.verify(self, part, &report, notes)?;
             }
         }

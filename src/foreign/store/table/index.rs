@@ -53,7 +53,7 @@ impl ForeignIndex {
             let sums = self.fill(table, head, &mut ForeignNotes::default())?;
             if sums.is_none() {
                 let what = "it changed while it was read";
-                notes.findings.push(table.finding(Code::IndexDamaged, what));
+                notes.findings.push(table.finding(Code::IndexCorrupt, what));
             }
         }
 
@@ -133,7 +133,7 @@ impl ForeignIndex {
         };
 
         let data: u64 = found.iter().map(|handle| handle.size).sum();
-        notes.overhead.add(ByteUse::Damaged, table.size - data, 0);
+        notes.overhead.add(ByteUse::Corrupt, table.size - data, 0);
         self.first = 0;
         self.floor = None;
         self.blocks = found.into_iter().map(|handle| (handle, None)).collect();
@@ -279,7 +279,7 @@ fn visit(
     if encoding.has_two_levels {
         let decode = |it| handles(it, encoding);
         let Some(all) =
-            blocks.read_decoded(table, index, Code::IndexDamaged, "index", decode, notes)?
+            blocks.read_decoded(table, index, Code::IndexCorrupt, "index", decode, notes)?
         else {
             return Ok(None);
         };
@@ -292,7 +292,7 @@ fn visit(
         let Some(mut entries) = blocks.read_decoded(
             table,
             part,
-            Code::IndexDamaged,
+            Code::IndexCorrupt,
             "index",
             ForeignEntries::of_index,
             notes,
@@ -323,7 +323,7 @@ fn visit(
         while !entries.is_done() {
             if step(&mut entries).is_none() {
                 let what = "it does not match the SSTable's data blocks";
-                notes.findings.push(table.block_reporter(Code::IndexDamaged, "index", part)(what));
+                notes.findings.push(table.block_reporter(Code::IndexCorrupt, "index", part)(what));
                 return Ok(None);
             }
         }

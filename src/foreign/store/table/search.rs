@@ -167,7 +167,7 @@ impl ForeignTable {
             ""
         };
         let found =
-            self.finding(Code::BlockDamaged, format!("no intact block at this offset{guess}"));
+            self.finding(Code::BlockCorrupt, format!("no intact block at this offset{guess}"));
         for gap in gaps {
             notes.findings.push(found.clone().at(gap.start, gap.end - gap.start));
         }
@@ -185,7 +185,7 @@ impl ForeignTable {
             let what = "assuming Pebble format 3 or 4, since every value has that format's prefix; if the format is older, each value lacks its first byte";
             let is_sure = head.meta.0.contains_key(VALUE_INDEX);
             if !is_sure {
-                notes.findings.push(self.finding(Code::FooterDamaged, what));
+                notes.findings.push(self.finding(Code::FooterCorrupt, what));
             }
         }
         Ok(ForeignHead { found: Some(search.data), ..head })

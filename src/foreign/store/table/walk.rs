@@ -86,7 +86,7 @@ impl ForeignWalk {
             let dictionary = blocks.read_decoded(
                 &table,
                 handle,
-                Code::BlockDamaged,
+                Code::BlockCorrupt,
                 "dictionary",
                 Some,
                 notes,
@@ -178,7 +178,7 @@ impl ForeignWalk {
         &mut self,
         notes: &mut ForeignNotes,
     ) -> Result<bool> {
-        notes.overhead.add(ByteUse::Damaged, std::mem::take(&mut self.uncounted), 0);
+        notes.overhead.add(ByteUse::Corrupt, std::mem::take(&mut self.uncounted), 0);
         let mut content = std::mem::take(&mut self.entries).into_bytes();
         if !self.index.advance(&self.table, &self.head, notes)? {
             return Ok(false);
@@ -190,7 +190,7 @@ impl ForeignWalk {
         self.packing = None;
         self.blocks.readahead_end = self.index.end();
 
-        let report = |what: &str| self.index.finding(&self.table, Code::BlockDamaged, what);
+        let report = |what: &str| self.index.finding(&self.table, Code::BlockCorrupt, what);
         if self.blocks.read(&self.table, handle, &mut content, &report, notes)? {
             let packing = (self.blocks.compression, content.len());
             let rows = if self.head.format.is_columnar() {
@@ -315,7 +315,7 @@ impl ForeignWalk {
         };
 
         let Some(place) = place else {
-            let found = self.index.finding(&self.table, Code::BlockDamaged, "values are lost");
+            let found = self.index.finding(&self.table, Code::BlockCorrupt, "values are lost");
             if notes.findings.last() != Some(&found) {
                 notes.findings.push(found);
             }
@@ -391,7 +391,7 @@ impl ValueBlocks {
                 Some(rows.chunks_exact(row_size).map(handle).collect())
             };
             handles = blocks
-                .read_decoded(table, handle, Code::IndexDamaged, "value index", decode, notes)?
+                .read_decoded(table, handle, Code::IndexCorrupt, "value index", decode, notes)?
                 .unwrap_or_default();
         }
         Ok(Some(ValueBlocks { handles, blocks, current: None, content: Vec::new() }))
@@ -414,7 +414,7 @@ impl ValueBlocks {
 
         if self.current.is_none_or(|(current, _)| current != number) {
             let name = format!("value block {number}");
-            let report = table.block_reporter(Code::BlockDamaged, &name, block);
+            let report = table.block_reporter(Code::BlockCorrupt, &name, block);
             let is_read = self.blocks.read(table, block, &mut self.content, &report, notes)?;
             self.current = Some((number, is_read));
         }

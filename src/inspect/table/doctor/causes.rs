@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use super::{DamageCause, Diagnosis};
+use super::{CorruptionCause, Diagnosis};
 use crate::error::Result;
 use crate::format::block::{self, Block, BlockKind};
 use crate::format::bloom_filter::hash;
@@ -32,13 +32,17 @@ const SEARCHED_MAX: u64 = 64 << 20;
 
 /// Finds the causes of corruption in a part of an SSTable, when a single flipped bit does not
 /// explain it.
-pub(super) fn of(parts: &Parts<'_>, name: PartName, handle: Handle) -> Result<Vec<DamageCause>> {
+pub(super) fn of(
+    parts: &Parts<'_>,
+    name: PartName,
+    handle: Handle,
+) -> Result<Vec<CorruptionCause>> {
     let file = parts.file;
     let report = &parts.report;
     let bytes = read_part(file, handle)?;
     let at_end = handle.end() == Some(report.size) && report.footer.is_none();
     if (bytes.len() as u64) < u64::from(handle.size) || at_end {
-        return Ok(vec![DamageCause::Cut { size: report.size }]);
+        return Ok(vec![CorruptionCause::Cut { size: report.size }]);
     }
 
     let mut causes = Vec::from_iter(overwritten(file, &bytes, handle.offset)?);
@@ -48,14 +52,14 @@ pub(super) fn of(parts: &Parts<'_>, name: PartName, handle: Handle) -> Result<Ve
         causes.extend(detect_misplaced_block(&bytes, id, handle.offset, kind, name, parts));
     }
     if causes.is_empty() {
-        causes.push(DamageCause::Unknown);
+        causes.push(CorruptionCause::Unknown);
     }
     Ok(causes)
 }
 
 /// Detects data that was overwritten with zeros or ones. Reports the longest such run, in whole
 /// sectors if possible, even where it extends beyond the block.
-fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<DamageCause>> {
+fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<CorruptionCause>> {
     let Some((at, size, byte)) = longest_fill_run(bytes) else { return Ok(None) };
     let mut start = base + at as u64;
     let mut end = base + (at + size) as u64;
@@ -71,7 +75,7 @@ fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<Damage
 
     let (offset, size, sector_size) = aligned_range(start, end).unwrap_or((start, end - start, 1));
     let covers = offset < base + bytes.len() as u64 && offset + size > base;
-    Ok(covers.then_some(DamageCause::Overwritten { offset, size, byte, sector_size }))
+    Ok(covers.then_some(CorruptionCause::Overwritten { offset, size, byte, sector_size }))
 }
 
 /// Returns the longest run of 0x00 or 0xff bytes as (start, length, byte), if it is too long to be
@@ -116,14 +120,19 @@ fn detect_misplaced_block(
     kind: BlockKind,
     name: PartName,
     parts: &Parts<'_>,
-) -> Option<DamageCause> {
+) -> Option<CorruptionCause> {
     let difference = block::mix_of(bytes)? ^ mix(id, offset);
     let from = (offset as u32 ^ (offset >> 32) as u32 ^ difference) as u64;
     let position = parts.position_of(from);
     let begins = position.and_then(|position| parts.handle(position));
     if begins.is_some_and(|block| block.offset == from && from != offset) {
         let size = bytes.len() as u64;
-        return Some(DamageCause::Elsewhere { offset, size, from_offset: from, from_path: None });
+        return Some(CorruptionCause::Elsewhere {
+            offset,
+            size,
+            from_offset: from,
+            from_path: None,
+        });
     }
 
     // Any bytes match the checksum for some file id, so a match proves nothing. Also require that
@@ -146,7 +155,7 @@ fn detect_misplaced_block(
     let has_foreign_seqnos = (0..block.count()).map(|entry| block.trailer(entry)).all(|trailer| {
         trailer.kind().is_some() && !(table.min_seqno..=table.max_seqno).contains(&trailer.seqno())
     });
-    (has_foreign_seqnos && !is_ours).then_some(DamageCause::Foreign)
+    (has_foreign_seqnos && !is_ours).then_some(CorruptionCause::Foreign)
 }
 
 /// Finds out where wrong bytes came from, by searching this file and `others` for copies of the
@@ -159,7 +168,8 @@ pub(super) fn search_elsewhere(
     let mut sector_hashes: HashMap<u64, (usize, u64)> = HashMap::new();
     let mut budget = SEARCHED_MAX;
     for (number, Diagnosis { finding, causes, .. }) in diagnoses.iter().enumerate() {
-        let unexplained = matches!(causes[..], [DamageCause::Unknown | DamageCause::Foreign]);
+        let unexplained =
+            matches!(causes[..], [CorruptionCause::Unknown | CorruptionCause::Foreign]);
         if let Some(offset) = finding.offset
             && let Some(size) = finding.size
             && unexplained
@@ -185,7 +195,7 @@ pub(super) fn search_elsewhere(
                 && (path, place) != (None, at)
             {
                 let causes = &mut diagnoses[number].causes;
-                causes.retain(|cause| *cause != DamageCause::Unknown);
+                causes.retain(|cause| *cause != CorruptionCause::Unknown);
                 record_copied_sector(causes, place, at, path);
             }
         })?;
@@ -213,8 +223,14 @@ fn sectors(
 
 /// Records that the sector at offset `place` is a copy of the sector at offset `at` in `path`
 /// (`None` for this file). Extends the previous cause if the sectors are adjacent in both files.
-fn record_copied_sector(causes: &mut Vec<DamageCause>, place: u64, at: u64, path: Option<&Path>) {
-    if let Some(DamageCause::Elsewhere { offset, size, from_offset, from_path }) = causes.last_mut()
+fn record_copied_sector(
+    causes: &mut Vec<CorruptionCause>,
+    place: u64,
+    at: u64,
+    path: Option<&Path>,
+) {
+    if let Some(CorruptionCause::Elsewhere { offset, size, from_offset, from_path }) =
+        causes.last_mut()
         && *offset + *size == place
         && *from_offset + *size == at
         && from_path.as_deref() == path
@@ -222,7 +238,7 @@ fn record_copied_sector(causes: &mut Vec<DamageCause>, place: u64, at: u64, path
         *size += SECTOR_SIZE;
         return;
     }
-    causes.push(DamageCause::Elsewhere {
+    causes.push(CorruptionCause::Elsewhere {
         offset: place,
         size: SECTOR_SIZE,
         from_offset: at,

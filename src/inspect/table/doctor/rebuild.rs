@@ -18,20 +18,20 @@ pub(super) fn rebuild(parts: &Parts<'_>, diagnoses: &mut [Diagnosis]) -> Result<
             (Code::TableCut, Some(_)) if parts.report.end < parts.report.size => {
                 Some(BytePatch { offset: parts.report.end, bytes: Vec::new(), from: "the footer" })
             }
-            (Code::FooterDamaged | Code::TableCut, Some(footer)) => {
+            (Code::FooterCorrupt | Code::TableCut, Some(footer)) => {
                 let offset = parts.report.offset;
                 let mut bytes = Vec::new();
                 footer.encode(&mut bytes, offset);
                 Some(BytePatch { offset, bytes, from: "the blocks before it" })
             }
-            (Code::TableCut | Code::FooterDamaged, None) => rebuild_tail(parts)?,
-            (Code::IndexDamaged, Some(footer)) => {
+            (Code::TableCut | Code::FooterCorrupt, None) => rebuild_tail(parts)?,
+            (Code::IndexCorrupt, Some(footer)) => {
                 match footer.root(parts.report.end).filter(|it| finding.offset == Some(it.offset)) {
                     Some(root) => rebuild_root(parts, root)?,
                     None => rebuild_index(parts, footer)?,
                 }
             }
-            (Code::FilterDamaged, Some(footer)) => filter_at(parts, footer.filter)?,
+            (Code::FilterCorrupt, Some(footer)) => filter_at(parts, footer.filter)?,
             _ => None,
         };
     }

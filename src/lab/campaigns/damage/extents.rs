@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::kinds::{DamageKind, DamagedFile};
+use super::kinds::{CorruptFile, CorruptionKind};
 use crate::format::table::{FOOTER_SIZE, Footer};
 use crate::lab::model::history::{HistoryStep, KeyChange, LARGE, TestCase, Thresholds};
 use crate::lab::model::oracle::{Violation, ensure};
@@ -41,7 +41,7 @@ pub(crate) fn is_own(setup: &TestCase) -> bool {
 
 /// Returns cases that zero the first, the middle and the last half of the data blocks of the only
 /// SSTable. With `with_index`, the last case reaches to the end of the file.
-pub(crate) fn cases(files: &StoreFiles, with_index: bool) -> Vec<DamagedFile> {
+pub(crate) fn cases(files: &StoreFiles, with_index: bool) -> Vec<CorruptFile> {
     let is_table = |path: &Path| path.extension().is_some_and(|it| it == "sst");
     let tables: Vec<(&PathBuf, &Vec<u8>)> =
         files.iter().filter(|(path, _)| is_table(path)).collect();
@@ -51,8 +51,10 @@ pub(crate) fn cases(files: &StoreFiles, with_index: bool) -> Vec<DamagedFile> {
 
     let half = footer.filter.offset as usize / 2;
     let last_size = if with_index { bytes.len() } else { half };
-    let case =
-        |at, size| DamagedFile { path: path.clone(), kind: DamageKind::Fill { at, size, byte: 0 } };
+    let case = |at, size| CorruptFile {
+        path: path.clone(),
+        kind: CorruptionKind::Fill { at, size, byte: 0 },
+    };
     vec![case(0, half), case(half / 2, half), case(half, last_size)]
 }
 

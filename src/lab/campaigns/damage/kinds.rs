@@ -16,7 +16,7 @@ const SECTOR_SIZE: usize = 512;
 
 /// One way to corrupt a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum DamageKind {
+pub(crate) enum CorruptionKind {
     Missing,
     Cut(usize),
     Flip {
@@ -46,28 +46,30 @@ pub(crate) enum DamageKind {
 
 /// A file, and the corruption to apply to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DamagedFile {
+pub(crate) struct CorruptFile {
     pub(crate) path: PathBuf,
-    pub(crate) kind: DamageKind,
+    pub(crate) kind: CorruptionKind,
 }
 
-impl fmt::Display for DamagedFile {
+impl fmt::Display for CorruptFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         match self.kind {
-            DamageKind::Missing => write!(f, "{name} is missing"),
-            DamageKind::Cut(size) => write!(f, "{name} is cut to {size} bytes"),
-            DamageKind::Flip { at, bit } => write!(f, "{name} has bit {bit} of byte {at} flipped"),
-            DamageKind::Fill { at, size, byte } => {
+            CorruptionKind::Missing => write!(f, "{name} is missing"),
+            CorruptionKind::Cut(size) => write!(f, "{name} is cut to {size} bytes"),
+            CorruptionKind::Flip { at, bit } => {
+                write!(f, "{name} has bit {bit} of byte {at} flipped")
+            }
+            CorruptionKind::Fill { at, size, byte } => {
                 write!(f, "{name} has {size} bytes of {byte:#04x} at offset {at}")
             }
-            DamageKind::Twin { at, size } => {
+            CorruptionKind::Twin { at, size } => {
                 write!(f, "{name} has {size} bytes of another store at offset {at}")
             }
-            DamageKind::Moved { from, to, size } => {
+            CorruptionKind::Moved { from, to, size } => {
                 write!(f, "{name} has {size} bytes of offset {from} at offset {to}")
             }
-            DamageKind::Older(step) => write!(f, "{name} has its content of step {step}"),
+            CorruptionKind::Older(step) => write!(f, "{name} has its content of step {step}"),
         }
     }
 }
@@ -79,41 +81,42 @@ pub(crate) fn sample_kinds(
     bytes: &[u8],
     older: &[StoreFiles],
     rng: &mut SeededRng,
-) -> Vec<DamageKind> {
-    let mut kinds = vec![DamageKind::Missing, DamageKind::Cut(0), DamageKind::Cut(bytes.len() / 2)];
+) -> Vec<CorruptionKind> {
+    let mut kinds =
+        vec![CorruptionKind::Missing, CorruptionKind::Cut(0), CorruptionKind::Cut(bytes.len() / 2)];
     // Put most corruptions in the used part of the file, and only a few in the trailing zeros.
     let used = used_len(bytes);
     let mut within = |size: usize| rng.below(size.max(1) as u64) as usize;
-    kinds.push(DamageKind::Cut(bytes.len().saturating_sub(1)));
-    kinds.extend((0..4).map(|_| DamageKind::Cut(within(used))));
+    kinds.push(CorruptionKind::Cut(bytes.len().saturating_sub(1)));
+    kinds.extend((0..4).map(|_| CorruptionKind::Cut(within(used))));
     for _ in 0..40 {
-        kinds.push(DamageKind::Flip { at: within(used), bit: within(8) as u8 });
+        kinds.push(CorruptionKind::Flip { at: within(used), bit: within(8) as u8 });
     }
-    kinds.extend((0..4).map(|_| DamageKind::Flip { at: within(bytes.len()), bit: 3 }));
+    kinds.extend((0..4).map(|_| CorruptionKind::Flip { at: within(bytes.len()), bit: 3 }));
 
     for _ in 0..24 {
         let size = [2, 13, 64, SECTOR_SIZE][within(4)];
         let byte = [0x00, 0xff, 0x5a][within(3)];
-        kinds.push(DamageKind::Fill { at: within(used), size, byte });
+        kinds.push(CorruptionKind::Fill { at: within(used), size, byte });
     }
 
-    kinds.push(DamageKind::Twin { at: 0, size: bytes.len() });
-    kinds.push(DamageKind::Twin { at: HEADER_SIZE, size: bytes.len() });
+    kinds.push(CorruptionKind::Twin { at: 0, size: bytes.len() });
+    kinds.push(CorruptionKind::Twin { at: HEADER_SIZE, size: bytes.len() });
     for _ in 0..4 {
         let at = within(used) / SECTOR_SIZE * SECTOR_SIZE;
-        kinds.push(DamageKind::Twin { at, size: SECTOR_SIZE });
+        kinds.push(CorruptionKind::Twin { at, size: SECTOR_SIZE });
     }
     for _ in 0..4 {
         let from = within(used) / 8 * 8;
         let to = within(used) / 8 * 8;
-        kinds.push(DamageKind::Moved { from, to, size: 8 * (1 + within(30)) });
+        kinds.push(CorruptionKind::Moved { from, to, size: 8 * (1 + within(30)) });
     }
 
     let mut last: Option<&Vec<u8>> = None;
     for (step, files) in older.iter().enumerate() {
         let Some(copy) = files.get(path).filter(|copy| *copy != bytes) else { continue };
         if last != Some(copy) {
-            kinds.push(DamageKind::Older(step));
+            kinds.push(CorruptionKind::Older(step));
         }
         last = Some(copy);
     }
@@ -122,16 +125,16 @@ pub(crate) fn sample_kinds(
 
 /// Corrupts a file on the disk. Replacement bytes come from `older` (earlier copies of the store's
 /// files) or `twin` (the files of another store).
-pub(crate) fn damage(
+pub(crate) fn corruption(
     disk: &SimVfs,
-    case: &DamagedFile,
+    case: &CorruptFile,
     older: &[StoreFiles],
     twin: &StoreFiles,
 ) -> Result<(), Violation> {
     let path = &case.path;
     let harmed = match case.kind {
-        DamageKind::Missing => disk.remove(path),
-        DamageKind::Older(step) => match older.get(step).and_then(|files| files.get(path)) {
+        CorruptionKind::Missing => disk.remove(path),
+        CorruptionKind::Older(step) => match older.get(step).and_then(|files| files.get(path)) {
             Some(copy) => disk.install(path, copy),
             None => Ok(()),
         },
@@ -142,31 +145,31 @@ pub(crate) fn damage(
 
 /// Corrupts a file's bytes in place. `twin` is the content of the corresponding file in another
 /// store. The caller handles deleting and replacing the file.
-fn apply(kind: &DamageKind, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
+fn apply(kind: &CorruptionKind, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
     let within = |at: usize, size: usize, all: usize| at.min(all)..(at + size).min(all);
     match *kind {
-        DamageKind::Cut(size) => bytes.truncate(size),
-        DamageKind::Flip { at, bit } => {
+        CorruptionKind::Cut(size) => bytes.truncate(size),
+        CorruptionKind::Flip { at, bit } => {
             if let Some(byte) = bytes.get_mut(at) {
                 *byte ^= 1 << bit;
             }
         }
-        DamageKind::Fill { at, size, byte } => {
+        CorruptionKind::Fill { at, size, byte } => {
             let range = within(at, size, bytes.len());
             bytes[range].fill(byte);
         }
-        DamageKind::Twin { at, size } => {
+        CorruptionKind::Twin { at, size } => {
             let Some(twin) = twin else { return };
             let range = within(at, size, bytes.len().min(twin.len()));
             bytes[range.clone()].copy_from_slice(&twin[range]);
         }
-        DamageKind::Moved { from, to, size } => {
+        CorruptionKind::Moved { from, to, size } => {
             let chunk = bytes[within(from, size, bytes.len())].to_vec();
             // Clamp the range, because an earlier corruption may have truncated the file through
             // another hard link.
             let range = within(to, chunk.len(), bytes.len());
             bytes[range.clone()].copy_from_slice(&chunk[..range.len()]);
         }
-        DamageKind::Missing | DamageKind::Older(_) => {}
+        CorruptionKind::Missing | CorruptionKind::Older(_) => {}
     }
 }

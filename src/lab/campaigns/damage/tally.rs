@@ -2,7 +2,7 @@
 
 use std::ops::AddAssign;
 
-use super::kinds::DamageKind;
+use super::kinds::CorruptionKind;
 use crate::lab::model::counts::counts;
 
 /// The kinds of files. `history` stands for manifests older than the current one, which the store
@@ -24,9 +24,10 @@ pub(super) enum DetectionPoint {
 
 counts! {
     /// Counts of how stores responded to one kind of corruption.
-    DamageAnswers {
+    CorruptionAnswers {
         /// Corrupted files.
-        damages: u64,
+        #[serde(rename = "damages")]
+        corruptions: u64,
         /// Corrupted files for which the store was required to refuse to open.
         must_refuse: u64,
         /// Stores that refused to open.
@@ -45,10 +46,10 @@ counts! {
 
 /// The totals of a sweep: responses by [`FILES`] and [`HARMS`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DamageCounts([[DamageAnswers; HARMS.len()]; FILES.len()]);
+pub struct CorruptionCounts([[CorruptionAnswers; HARMS.len()]; FILES.len()]);
 
-impl AddAssign for DamageCounts {
-    fn add_assign(&mut self, other: DamageCounts) {
+impl AddAssign for CorruptionCounts {
+    fn add_assign(&mut self, other: CorruptionCounts) {
         let theirs = other.0.iter().flatten();
         for (ours, theirs) in self.0.iter_mut().flatten().zip(theirs) {
             *ours += *theirs;
@@ -56,19 +57,19 @@ impl AddAssign for DamageCounts {
     }
 }
 
-impl DamageCounts {
+impl CorruptionCounts {
     /// Returns the counts for each combination of file kind and corruption kind that occurred.
-    pub fn rows(&self) -> impl Iterator<Item = (&'static str, &'static str, &DamageAnswers)> {
+    pub fn rows(&self) -> impl Iterator<Item = (&'static str, &'static str, &CorruptionAnswers)> {
         FILES.iter().zip(&self.0).flat_map(|(&file, by_harm)| {
-            let rows = HARMS.iter().zip(by_harm).filter(|(_, answers)| answers.damages > 0);
+            let rows = HARMS.iter().zip(by_harm).filter(|(_, answers)| answers.corruptions > 0);
             rows.map(move |(&harm, answers)| (file, harm, answers))
         })
     }
 
     /// The sum over all kinds of files and corruption.
     #[must_use]
-    pub fn sum(&self) -> DamageAnswers {
-        let mut sum = DamageAnswers::default();
+    pub fn sum(&self) -> CorruptionAnswers {
+        let mut sum = CorruptionAnswers::default();
         for answers in self.0.iter().flatten() {
             sum += *answers;
         }
@@ -77,26 +78,31 @@ impl DamageCounts {
 
     /// Returns the counters for this kind of file and corruption. `size` is the file's original
     /// size.
-    pub(super) fn at(&mut self, file: usize, size: usize, harm: &DamageKind) -> &mut DamageAnswers {
+    pub(super) fn at(
+        &mut self,
+        file: usize,
+        size: usize,
+        harm: &CorruptionKind,
+    ) -> &mut CorruptionAnswers {
         let harm = match harm {
-            DamageKind::Flip { .. } => "flip",
-            DamageKind::Fill { .. } => "fill",
-            DamageKind::Cut(0) => "emptied",
-            DamageKind::Cut(to) if *to == size / 2 => "halved",
-            DamageKind::Cut(_) => "cut",
-            DamageKind::Missing => "missing",
-            DamageKind::Twin { .. } => "twin",
-            DamageKind::Moved { .. } => "moved",
-            DamageKind::Older(_) => "older",
+            CorruptionKind::Flip { .. } => "flip",
+            CorruptionKind::Fill { .. } => "fill",
+            CorruptionKind::Cut(0) => "emptied",
+            CorruptionKind::Cut(to) if *to == size / 2 => "halved",
+            CorruptionKind::Cut(_) => "cut",
+            CorruptionKind::Missing => "missing",
+            CorruptionKind::Twin { .. } => "twin",
+            CorruptionKind::Moved { .. } => "moved",
+            CorruptionKind::Older(_) => "older",
         };
         let harm = HARMS.iter().position(|&name| name == harm).unwrap_or_default();
         &mut self.0[file][harm]
     }
 }
 
-impl DamageAnswers {
+impl CorruptionAnswers {
     pub(super) fn record(&mut self, found: DetectionPoint, must_refuse: bool, is_earlier: bool) {
-        self.damages += 1;
+        self.corruptions += 1;
         self.must_refuse += u64::from(must_refuse);
         self.earlier += u64::from(is_earlier);
         match found {

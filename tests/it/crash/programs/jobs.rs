@@ -17,7 +17,7 @@ fn import(prologue: &str, row_count: u64, after_row: &str) -> String {
 }
 
 #[test]
-fn damage_after_the_restart_names_the_kill_and_keeps_the_data() {
+fn corruption_after_the_restart_names_the_kill_and_keeps_the_data() {
     let trial = Trial::empty();
     let (_, err) = trial.test(&format!("--dir d {NO_DUPLICATES}"), &import("", 3, "echo saved"), 7);
 

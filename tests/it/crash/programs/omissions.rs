@@ -23,7 +23,7 @@ fn a_check_that_never_rejects_anything_gives_no_verdict() {
 
 /// Each check notices only one kind of damage, and ignores the printed line.
 #[test]
-fn a_check_that_rejects_any_damaged_file_can_pass() {
+fn a_check_that_rejects_any_corrupt_file_can_pass() {
     let trial = Trial::empty();
     trial.script("mkdir new; echo 1 | tee new/a > new/b; sync new/a new/b new; mv new pair; sync .; echo saved");
     for test in &TESTS[..2] {

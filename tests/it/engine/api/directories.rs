@@ -96,7 +96,7 @@ fn a_directory_of_other_files_is_left_alone() {
 /// A missing CURRENT is corruption if the directory has an SSTable, or a WAL with at least one
 /// frame. The failed open, read-only or not, changes no file.
 #[test]
-fn a_missing_current_is_damage_beside_a_table_or_a_used_log() -> Result<()> {
+fn a_missing_current_is_corruption_beside_a_table_or_a_used_wal() -> Result<()> {
     for beside in [".sst", ".wal", ".wal.old"] {
         let (_dir, sand) = sand();
         let db = Db::open(&sand)?;
@@ -223,7 +223,7 @@ fn a_refused_opening_removes_nothing() -> Result<()> {
 /// A WAL that belongs to this store and has records, but is not in the manifest, is corruption and
 /// not an orphan.
 #[test]
-fn a_used_log_is_never_an_orphan() -> Result<()> {
+fn a_used_wal_is_never_an_orphan() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
     db.put("a", "1")?;
@@ -332,9 +332,9 @@ fn a_wal_after_a_full_memtable_is_fully_preallocated() -> Result<()> {
         db.write(batch, Durability::Buffered)?;
         // A flushed WAL may be removed after it was listed, and then reads as empty.
         let is_live_wal =
-            |(name, log): &(String, Vec<u8>)| name.ends_with(".wal") && !log.is_empty();
-        for (name, log) in files(&sand).into_iter().filter(is_live_wal) {
-            sizes.entry(name).or_insert_with(Vec::new).push(log.len());
+            |(name, wal): &(String, Vec<u8>)| name.ends_with(".wal") && !wal.is_empty();
+        for (name, wal) in files(&sand).into_iter().filter(is_live_wal) {
+            sizes.entry(name).or_insert_with(Vec::new).push(wal.len());
         }
     }
     let sizes: Vec<Vec<usize>> = sizes.into_values().collect();
@@ -350,17 +350,17 @@ fn a_wal_after_a_full_memtable_is_fully_preallocated() -> Result<()> {
 /// A WAL starts at 64 KiB, grows in increasing steps, and is not recycled. After a flush and a
 /// close, only the live WAL is left, and it has a new file number.
 #[test]
-fn a_log_grows_and_is_never_used_again() -> Result<()> {
+fn a_wal_grows_and_is_never_used_again() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
-    let log = || {
-        let logs: Vec<_> =
+    let wal = || {
+        let wals: Vec<_> =
             files(&sand).into_iter().filter(|(name, _)| name.ends_with(".wal")).collect();
-        assert_eq!(logs.len(), 1);
-        (logs[0].0.clone(), logs[0].1.len() as u64)
+        assert_eq!(wals.len(), 1);
+        (wals[0].0.clone(), wals[0].1.len() as u64)
     };
 
-    let (first, mut size) = log();
+    let (first, mut size) = wal();
     assert_eq!(size, 64 << 10);
 
     let mut growths = Vec::new();
@@ -368,7 +368,7 @@ fn a_log_grows_and_is_never_used_again() -> Result<()> {
         let mut batch = WriteBatch::new();
         batch.put(format!("key{n}"), vec![b'v'; 20_000]);
         db.write(batch, Durability::Buffered)?;
-        let (name, now) = log();
+        let (name, now) = wal();
         assert_eq!(name, first);
         if now > size {
             growths.push(now - size);
@@ -379,7 +379,7 @@ fn a_log_grows_and_is_never_used_again() -> Result<()> {
 
     db.flush()?;
     db.close()?;
-    let (second, size) = log();
+    let (second, size) = wal();
     assert!(second > first && size == 64 << 10, "{second} of {size} bytes");
     Ok(())
 }

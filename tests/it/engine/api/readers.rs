@@ -11,9 +11,8 @@ use std::time::{Instant, SystemTime};
 use beachdb::{Db, Durability, Error, Options, Result, WriteBatch};
 
 use super::{sand, texts};
-use crate::support::by_tier;
-use crate::support::child;
 use crate::support::process::Child;
+use crate::support::{by_tier, child};
 
 /// Returns the size and the modification time of a directory and of each file in it.
 fn dir_state(dir: &Path) -> BTreeMap<String, (u64, SystemTime)> {
@@ -228,7 +227,7 @@ fn a_refresh_follows_whatever_the_writer_does() -> Result<()> {
 /// The files are overwritten in place with an older copy. The store then writes records of the same
 /// sizes as before, and the last record is even identical. A refresh must still detect the change.
 #[test]
-fn a_refresh_notices_that_a_log_was_overwritten() -> Result<()> {
+fn a_refresh_notices_that_a_wal_was_overwritten() -> Result<()> {
     let (_dir, sand) = sand();
     let write = |first: &str| -> Result<()> {
         let db = Db::open(&sand)?;

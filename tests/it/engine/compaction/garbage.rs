@@ -117,12 +117,12 @@ fn a_deleted_range_leaves_no_space_behind() {
         let store = store();
         let db = &store.db;
         db.put("config", "stays").expect("put");
-        let logs = db.keyspace(if in_keyspace { "logs" } else { "default" }).expect("a keyspace");
-        fill_in(db, logs, 0..5000, 1);
+        let wals = db.keyspace(if in_keyspace { "logs" } else { "default" }).expect("a keyspace");
+        fill_in(db, wals, 0..5000, 1);
         db.flush().expect("flush");
         idle_for(&store, 1);
         assert!(size(db) > 5_000_000, "{} bytes", size(db));
-        db.delete_prefix(logs.key("log ")).expect("delete");
+        db.delete_prefix(wals.key("log ")).expect("delete");
         idle_for(&store, UNTIL_FREED);
         assert!(size(db) < 10_000, "{} bytes are left", size(db));
         assert_eq!(db.iter().count(), 1);

@@ -210,8 +210,8 @@ fn fifo_keeps_its_newest_sstable_and_does_not_count_its_own_records() {
     let db = machine.open(Strategy::Fifo { size_max: 90_000 });
     let mut kept = Vec::new();
     for round in 0..20 {
-        for log in 0..100 {
-            let prefix = format!("{}:", noise(100 * round + log, 16).escape_ascii());
+        for wal in 0..100 {
+            let prefix = format!("{}:", noise(100 * round + wal, 16).escape_ascii());
             let append =
                 |tx: &mut beachdb::Transaction| tx.append(&prefix, "line", Attributes::default());
             db.transaction_with(Durability::Buffered, append).expect("append");

@@ -13,7 +13,7 @@ fn every_truncation_is_found() {
         for (path, bytes) in store_files(&store.0) {
             for size in (0..bytes.len()).step_by(super::STRIDE) {
                 let what = format!("cut to {size:#x}");
-                let found = damage(&store, &path, &what, |bytes| bytes.truncate(size));
+                let found = corruption(&store, &path, &what, |bytes| bytes.truncate(size));
                 assert_eq!(found == Detected::OnRead, is_table(&path), "{} {what}", path.display());
                 add_to_tally(&mut tally, &path, found);
             }
@@ -52,7 +52,7 @@ fn a_missing_or_foreign_file_is_found() {
             image.install(&path, foreign).expect("installed");
             let what = format!("{} of another store", path.display());
             // A foreign manifest is trusted, so the error names a WAL that does not match it.
-            let found = if is_log(&path) || is_table(&path) {
+            let found = if is_wal(&path) || is_table(&path) {
                 examine(&image, &[&path], &store.1, &what)
             } else {
                 examine(&image, &[], &store.1, &what)
@@ -68,7 +68,7 @@ fn a_missing_or_foreign_file_is_found() {
 /// promise covers both writes. A copy of the WAL from before the second write is therefore
 /// rejected.
 #[test]
-fn an_older_log_is_found_where_the_manifest_promises_beyond_it() {
+fn an_older_wal_is_found_where_the_manifest_promises_beyond_it() {
     let vfs = SimVfs::new();
     let runtime = InlineRuntime::new(31);
     let db = tiny(vfs.clone(), &runtime).manifest_size(1 << 20).open(DIR).expect("a store");
@@ -78,8 +78,8 @@ fn an_older_log_is_found_where_the_manifest_promises_beyond_it() {
         n += 1;
     }
     db.put("first", "1").expect("put");
-    let log = vfs.dump().into_keys().rfind(|path| is_log(path)).expect("a log");
-    let older = vfs.read_file(&log).expect("a log");
+    let wal = vfs.dump().into_keys().rfind(|path| is_wal(path)).expect("a log");
+    let older = vfs.read_file(&wal).expect("a log");
     db.put("second", "2").expect("put");
     runtime.run_until_idle();
     assert_eq!((db.stats().immutable_memtables, db.stats().flushes), (0, 1));
@@ -88,7 +88,7 @@ fn an_older_log_is_found_where_the_manifest_promises_beyond_it() {
     db.close().expect("close");
     for store in [(vfs.clone(), content.clone()), (unclosed, content)] {
         assert_eq!(examine(&store.0.kill(), &[], &store.1, "untouched"), Detected::Nowhere);
-        let found = damage(&store, &log, "is an older copy", |bytes| bytes.clone_from(&older));
+        let found = corruption(&store, &wal, "is an older copy", |bytes| bytes.clone_from(&older));
         assert_eq!(found, Detected::AtOpen);
     }
 }
@@ -121,7 +121,7 @@ fn an_older_copy_of_a_file_is_found_or_gives_the_older_state() {
             let Some(new) = now.get(path).filter(|new| *new != old) else { continue };
             let image = vfs.kill();
             let mut old = old.clone();
-            if is_log(path) {
+            if is_wal(path) {
                 old.resize(new.len(), 0);
             }
             image.install(path, &old).expect("installed");
@@ -133,7 +133,7 @@ fn an_older_copy_of_a_file_is_found_or_gives_the_older_state() {
                 }
                 Ok(db) => {
                     let found = content_of(&db);
-                    let right = if is_log(path) { found == *then } else { found == content };
+                    let right = if is_wal(path) { found == *then } else { found == content };
                     assert!(right, "an older {} passed", path.display());
                     earlier += usize::from(found != content);
                 }

@@ -10,9 +10,9 @@ fn buffered_store(seed: u64) -> (SimVfs, PathBuf, Vec<usize>) {
     let vfs = SimVfs::new();
     let db = options(&vfs, seed).open(DIR).expect("a store");
     db.put("synced", "1").expect("put");
-    let log = vfs.dump().into_keys().find(|path| is_log(path)).expect("a log");
+    let wal = vfs.dump().into_keys().find(|path| is_wal(path)).expect("a log");
     let end = || {
-        let bytes = vfs.read_file(&log).expect("a log");
+        let bytes = vfs.read_file(&wal).expect("a log");
         bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)
     };
     let mut begins = Vec::new();
@@ -23,7 +23,7 @@ fn buffered_store(seed: u64) -> (SimVfs, PathBuf, Vec<usize>) {
         db.write(batch, Durability::Buffered).expect("a batch");
     }
     begins.push(end());
-    (vfs.kill(), log, begins)
+    (vfs.kill(), wal, begins)
 }
 
 /// Returns how many buffered batches survived, and asserts that they are complete and form a
@@ -51,13 +51,13 @@ impl With for [u8] {
 /// earlier records to an SSTable.
 #[test]
 fn a_torn_tail_is_dropped_and_reported() {
-    let (killed, log, begins) = buffered_store(51);
+    let (killed, wal, begins) = buffered_store(51);
     let mut by_count = [0; 3];
     for cut in (begins[0]..begins[3]).step_by(by_tier(23, 3)) {
         for fill in [0x00, 0x77] {
             let image = killed.crash(&CrashPlan::KEEP_ALL);
-            image.corrupt(&log, |bytes| bytes[cut..begins[3]].fill(fill)).expect("a log");
-            let before = image.read_file(&log).expect("a log");
+            image.corrupt(&wal, |bytes| bytes[cut..begins[3]].fill(fill)).expect("a log");
+            let before = image.read_file(&wal).expect("a log");
             let expected = begins.iter().filter(|&&begin| begin <= cut).count() - 1;
 
             let hash = image.image_hash();
@@ -74,7 +74,7 @@ fn a_torn_tail_is_dropped_and_reported() {
                 match recovery.dropped.as_slice() {
                     [] => assert!(fill == 0 && begins.contains(&cut), "{cut:#x} was not reported"),
                     [tail] => {
-                        assert_eq!(tail.path, log);
+                        assert_eq!(tail.path, wal);
                         assert!(
                             tail.offset as usize <= cut
                                 && tail.bytes > 0
@@ -85,12 +85,12 @@ fn a_torn_tail_is_dropped_and_reported() {
                 }
             }
 
-            assert_eq!(image.read_file(&log).expect("still there"), before);
+            assert_eq!(image.read_file(&wal).expect("still there"), before);
             db.put("later", "1").expect("put");
-            assert_eq!(image.read_file(&log).expect("still there"), before);
+            assert_eq!(image.read_file(&wal).expect("still there"), before);
 
             db.flush().expect("flush");
-            assert!(image.read_file(&log).is_err(), "the flushed log is gone");
+            assert!(image.read_file(&wal).is_err(), "the flushed log is gone");
             db.close().expect("close");
             assert!(options(&image, 8).open(DIR).expect("open").recovery().clean);
         }
@@ -103,11 +103,11 @@ fn a_torn_tail_is_dropped_and_reported() {
 /// Replay stops at the hole.
 #[test]
 fn records_after_a_hole_are_not_replayed() {
-    let (killed, log, begins) = buffered_store(52);
+    let (killed, wal, begins) = buffered_store(52);
     for hole in 0..2 {
         let image = killed.crash(&CrashPlan::KEEP_ALL);
         let (from, to) = (begins[hole], begins[hole + 1]);
-        image.corrupt(&log, |bytes| bytes[from..to].fill(0)).expect("a log");
+        image.corrupt(&wal, |bytes| bytes[from..to].fill(0)).expect("a log");
         let db = options(&image, 7).open(DIR).expect("open");
         assert_eq!(batches_left(&db), hole);
         let dropped = &db.recovery().dropped;

@@ -57,8 +57,8 @@ fn a_table_of_an_ingest_is_read_before_older_versions_merged_with_its_siblings()
 /// KiB.
 fn beyond_allocation(sim: &SimVfs) -> u64 {
     let dump = sim.dump();
-    let logs = dump.keys().filter(|path| path.extension() == Some("wal".as_ref()));
-    let sizes = logs.map(|path| sim.read_file(path).expect("a log").len() as u64);
+    let wals = dump.keys().filter(|path| path.extension() == Some("wal".as_ref()));
+    let sizes = wals.map(|path| sim.read_file(path).expect("a log").len() as u64);
     sizes.map(|size| size % 4096).sum()
 }
 
@@ -69,7 +69,7 @@ fn beyond_allocation(sim: &SimVfs) -> u64 {
 /// ingest is already durable.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn marks_of_many_ingests_stay_within_the_log() -> Result<()> {
+fn marks_of_many_ingests_stay_within_the_wal() -> Result<()> {
     let sim = SimVfs::new();
     let db = open(sim.clone());
     for n in 0..300 {

@@ -21,14 +21,14 @@ type Readings = BTreeMap<ReadingKey, u64>;
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
     readings: Readings,
-    log: BTreeMap<Vec<u8>, Vec<u8>>,
+    wal: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 struct Store {
     db: Db,
     runtime: InlineRuntime,
     readings: TypedKeyspace<ReadingKey, u64>,
-    log: KeyspaceHandle,
+    wal: KeyspaceHandle,
 }
 
 /// The names are prefixes of each other, and the numbers have encodings of different sizes.
@@ -42,22 +42,22 @@ impl Store {
         let runtime = InlineRuntime::new(seed);
         let db = tiny(disk.clone(), &runtime).open(Path::new(DIR))?;
         let readings = db.open_keyspace("readings")?.typed::<ReadingKey, u64>();
-        let log = db.open_keyspace("log")?;
-        Ok(Store { db, runtime, readings, log })
+        let wal = db.open_keyspace("log")?;
+        Ok(Store { db, runtime, readings, wal })
     }
 
     fn content(&self) -> Result<Model> {
-        let log = self.log.iter().map(|pair| pair.map(|(key, it)| (key.to_vec(), it.to_vec())));
+        let wal = self.wal.iter().map(|pair| pair.map(|(key, it)| (key.to_vec(), it.to_vec())));
         Ok(Model {
             readings: self.readings.iter().collect::<Result<_>>()?,
-            log: log.collect::<Result<_>>()?,
+            wal: wal.collect::<Result<_>>()?,
         })
     }
 
     /// Makes one random write to the store and to `model`, and returns whether it is durable.
     /// `appended` counts the appends.
     fn write(&self, dice: &mut Dice, model: &mut Model, appended: &mut u64) -> Result<bool> {
-        let Store { db, runtime, readings, log } = self;
+        let Store { db, runtime, readings, wal } = self;
         let (key, other, value) = (random_key(dice), random_key(dice), dice.below(1000));
         let map = &mut model.readings;
 
@@ -115,14 +115,14 @@ impl Store {
                 map.retain(|key, _| !range.contains(key));
             }
             13 => {
-                let popped = log.pop_first()?.map(|(key, it)| (key.to_vec(), it.to_vec()));
-                assert_eq!(popped, model.log.pop_first());
+                let popped = wal.pop_first()?.map(|(key, it)| (key.to_vec(), it.to_vec()));
+                assert_eq!(popped, model.wal.pop_first());
             }
             _ => {
                 *appended += 1;
-                let key = log.append("entry:", value.to_string())?.to_vec();
+                let key = wal.append("entry:", value.to_string())?.to_vec();
                 assert_eq!(key, format!("entry:{appended:020}").into_bytes());
-                model.log.insert(key, value.to_string().into_bytes());
+                model.wal.insert(key, value.to_string().into_bytes());
             }
         }
         Ok(true)

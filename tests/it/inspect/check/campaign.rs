@@ -7,11 +7,11 @@ use beachdb::Error;
 use beachdb::inspect::frames::FileExpectation;
 use beachdb::inspect::manifest::{ManifestItem, read_manifest};
 use beachdb::inspect::table::{TableItem, read_table};
-use beachdb::inspect::wal::{LogItem, read_log};
+use beachdb::inspect::wal::{WalItem, read_wal};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 
-use super::{busy_store, damage, files, is_log, is_manifest, is_table};
+use super::{busy_store, corruption, files, is_manifest, is_table, is_wal};
 use crate::support::by_tier;
 
 /// The number of items (frames, edits or entries) in the dump of a file, and the location of each
@@ -28,14 +28,14 @@ fn summarize_dump(vfs: &SimVfs, path: &Path) -> DumpSummary {
     let ok = Ok::<(), Error>;
     let expect = FileExpectation::default();
 
-    let count = if is_log(path) {
-        let visit = &mut |item: LogItem<'_>| {
-            if let LogItem::Frame(frame) = item {
+    let count = if is_wal(path) {
+        let visit = &mut |item: WalItem<'_>| {
+            if let WalItem::Frame(frame) = item {
                 places.push((frame.offset, frame.size, 1));
             }
             ok(())
         };
-        read_log(&*file, &expect, visit).expect("a log").frames
+        read_wal(&*file, &expect, visit).expect("a log").frames
     } else if is_manifest(path) {
         let visit = &mut |item: ManifestItem<'_>| {
             if let ManifestItem::Frame(edit) = item {
@@ -63,7 +63,7 @@ fn bits_to_flip(path: &Path, size: usize, sound: &DumpSummary, offset: usize) ->
     let at = offset as u64;
     let is_head = match path {
         _ if is_table(path) => offset + 64 >= size,
-        _ if is_log(path) || is_manifest(path) => {
+        _ if is_wal(path) || is_manifest(path) => {
             at < 64 || sound.places.iter().any(|(start, ..)| (*start..start + 24).contains(&at))
         }
         _ => true,
@@ -87,7 +87,7 @@ fn at_most_lost(sound: &DumpSummary, offset: usize) -> u64 {
 fn every_flipped_bit_is_found_where_it_is() {
     const STRIDE: usize = by_tier(997, 1);
     let vfs = busy_store(1, |_| ());
-    assert_eq!(damage(&vfs), []);
+    assert_eq!(corruption(&vfs), []);
 
     let all = files(&vfs);
     let (mut flips, mut bytes) = (0, 0);
@@ -108,7 +108,7 @@ fn every_flipped_bit_is_found_where_it_is() {
                 let what = || format!("{} bit {bit} at {offset:#x}", path.display());
 
                 flip(&vfs);
-                let found = damage(&vfs);
+                let found = corruption(&vfs);
                 assert!(!found.is_empty(), "{}: nothing found", what());
                 for finding in &found {
                     assert_eq!(&finding.path, path, "{}: {finding}", what());
@@ -136,7 +136,7 @@ fn every_flipped_bit_is_found_where_it_is() {
         }
     }
 
-    assert_eq!(damage(&vfs), []);
+    assert_eq!(corruption(&vfs), []);
     assert_eq!(files(&vfs), all);
     println!("{flips} flipped bits in {bytes} bytes of {} files, all found", all.len());
     assert!(bytes > 20_000 / STRIDE && all.len() >= 8, "{bytes} bytes of {} files", all.len());

@@ -13,7 +13,7 @@ use beachdb::types::{Level, SeqNo};
 use beachdb::vfs::Vfs;
 use beachdb::vfs::sim::SimVfs;
 
-use super::{busy_store, damage, files, is_log, options};
+use super::{busy_store, corruption, files, is_wal, options};
 use crate::engine::history::DIR;
 
 /// Replaces the manifest with a new one of the same name, padded to the size that the WALs promise.
@@ -43,7 +43,7 @@ fn with_code(found: &[Finding], code: Code) -> Vec<&Finding> {
 fn a_forged_manifest_with_nothing_changed_is_intact() {
     let vfs = busy_store(11, |_| ());
     forge(&vfs, |_| ());
-    assert_eq!(damage(&vfs), []);
+    assert_eq!(corruption(&vfs), []);
 }
 
 fn swap_bottom_levels(edit: &mut Edit) {
@@ -62,7 +62,7 @@ fn swap_bottom_levels(edit: &mut Edit) {
 fn an_older_version_above_a_newer_one_is_found() {
     let vfs = busy_store(12, |_| ());
     forge(&vfs, swap_bottom_levels);
-    let found = damage(&vfs);
+    let found = corruption(&vfs);
     let inverted = with_code(&found, Code::LevelsInverted);
     assert!(inverted.len() > 3 && inverted.len() == found.len(), "{found:?}");
     let placed = |finding: &&Finding| finding.level.is_some() && finding.keys.is_some();
@@ -74,14 +74,14 @@ fn an_older_version_above_a_newer_one_is_found() {
 fn a_missing_table_does_not_change_which_tables_are_inverted() {
     let vfs = busy_store(12, |_| ());
     forge(&vfs, swap_bottom_levels);
-    let before = damage(&vfs);
+    let before = corruption(&vfs);
 
     let view = StoreView::take(&vfs, Path::new(DIR)).expect("a view");
     let newest = &view.tables[0];
     assert_eq!(newest.level, Some(Level(0)));
     vfs.remove(newest.path()).expect("removed");
 
-    let after = damage(&vfs);
+    let after = corruption(&vfs);
     assert_eq!(with_code(&after, Code::TableMissing).len(), 1);
     assert_eq!(with_code(&after, Code::LevelsInverted), with_code(&before, Code::LevelsInverted));
 }
@@ -99,7 +99,7 @@ fn tables_that_overlap_are_found_by_their_own_bounds() {
         moved = Some(table.number);
         *level = Level(6);
     });
-    let found = damage(&vfs);
+    let found = corruption(&vfs);
     let number = moved.expect("a table").to_string();
     let of_it = |finding: &&&Finding| finding.path.to_string_lossy().contains(&number);
     assert!(with_code(&found, Code::TableDisagrees).iter().filter(of_it).count() >= 2, "{found:?}");
@@ -112,10 +112,10 @@ fn tables_that_overlap_are_found_by_their_own_bounds() {
 fn sequence_numbers_beyond_the_manifest_are_found() {
     let vfs = busy_store(14, |_| ());
     forge(&vfs, |edit| edit.last_seqno = edit.last_seqno.map(|last| SeqNo(last.0 - 3)));
-    let found = damage(&vfs);
+    let found = corruption(&vfs);
     assert_eq!(with_code(&found, Code::SeqnoBeyond).len(), 1, "{found:?}");
-    let gap = with_code(&found, Code::LogsGap);
-    assert!(gap.len() == 1 && is_log(&gap[0].path) && gap[0].offset.is_some(), "{found:?}");
+    let gap = with_code(&found, Code::WalsGap);
+    assert!(gap.len() == 1 && is_wal(&gap[0].path) && gap[0].offset.is_some(), "{found:?}");
 }
 
 /// The older of two WALs loses its end frame, as in a crash. That is corruption, because the newer
@@ -131,16 +131,16 @@ fn a_truncated_wal_before_a_synced_one_is_found() {
         n += 1;
     }
     let image = vfs.kill();
-    assert_eq!(damage(&image), []);
-    let log = files(&image).into_keys().find(|path| is_log(path)).expect("a log");
+    assert_eq!(corruption(&image), []);
+    let wal = files(&image).into_keys().find(|path| is_wal(path)).expect("a log");
     image
-        .corrupt(&log, |bytes| {
+        .corrupt(&wal, |bytes| {
             let end = bytes.iter().rposition(|byte| *byte != 0).expect("data") + 1;
             // An end frame: 24 bytes of header, 8 of payload, 8 of terminator.
             bytes[end - 40..].fill(0);
         })
         .expect("the log");
-    let found = damage(&image);
-    assert!(!found.is_empty() && found.iter().all(|found| found.path == log), "{found:?}");
-    assert_eq!(with_code(&found, Code::LogsGap).len(), 1, "{found:?}");
+    let found = corruption(&image);
+    assert!(!found.is_empty() && found.iter().all(|found| found.path == wal), "{found:?}");
+    assert_eq!(with_code(&found, Code::WalsGap).len(), 1, "{found:?}");
 }

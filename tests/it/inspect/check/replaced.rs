@@ -7,7 +7,7 @@ use beachdb::inspect::{Code, Finding};
 use beachdb::vfs::Vfs;
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
 
-use super::{busy_store, damage, files, findings, is_log, is_manifest, is_table};
+use super::{busy_store, corruption, files, findings, is_manifest, is_table, is_wal};
 
 /// Returns the paths of the files that have findings.
 fn reported_files(found: &[Finding]) -> BTreeSet<&Path> {
@@ -24,7 +24,7 @@ fn assert_reported(
 ) -> Vec<Finding> {
     let image = vfs.crash(&CrashPlan::KEEP_ALL);
     change(&image);
-    let found = damage(&image);
+    let found = corruption(&image);
     let due: BTreeSet<&Path> = culprits.iter().map(|path| path.as_path()).collect();
     assert_eq!(reported_files(&found), due, "{what}: {found:?}");
     found
@@ -41,7 +41,7 @@ fn a_missing_or_truncated_file_is_reported() {
             image.remove(&path).expect("removed");
         });
         let code = match &path {
-            path if is_log(path) => Code::LogMissing,
+            path if is_wal(path) => Code::WalMissing,
             path if is_table(path) => Code::TableMissing,
             path if is_manifest(path) => Code::ManifestMissing,
             _ => Code::CurrentMissing,
@@ -100,7 +100,7 @@ fn a_file_of_another_store_is_named() {
             image.install(&path, foreign).expect("installed");
         });
         let code = match &path {
-            path if is_log(path) => Code::LogStranger,
+            path if is_wal(path) => Code::WalStranger,
             path if is_table(path) => Code::TableForeign,
             _ => Code::ManifestStranger,
         };
@@ -118,26 +118,26 @@ fn an_older_copy_is_named() {
     let vfs = busy_store(6, |vfs| older.push(files(vfs)));
     let now = files(&vfs);
 
-    let (mut reported, mut logs) = (0, 0);
+    let (mut reported, mut wals) = (0, 0);
     for (path, old) in older.iter().flatten() {
         let Some(new) = now.get(path).filter(|new| *new != old) else { continue };
         let image = vfs.crash(&CrashPlan::KEEP_ALL);
         let mut old = old.clone();
-        if is_log(path) {
+        if is_wal(path) {
             old.resize(new.len(), 0);
         }
         image.install(path, &old).expect("installed");
 
         let (found, _) = findings(&image).expect("a store");
-        let found: Vec<Finding> = found.into_iter().filter(Finding::is_damage).collect();
-        if is_log(path) && found.is_empty() {
-            logs += 1;
+        let found: Vec<Finding> = found.into_iter().filter(Finding::is_corruption).collect();
+        if is_wal(path) && found.is_empty() {
+            wals += 1;
             continue;
         }
         assert_eq!(reported_files(&found), BTreeSet::from([path.as_path()]), "{found:?}");
         reported += 1;
     }
 
-    println!("{reported} older copies told, {logs} logs were those of an earlier moment");
+    println!("{reported} older copies told, {wals} logs were those of an earlier moment");
     assert!(reported >= 4, "{reported}");
 }

@@ -8,7 +8,7 @@ use beachdb::format::coding::{put_field, put_sized, put_varint};
 use serde_json::{Value, json};
 
 use super::leveldb::StoreCopy;
-use super::logs::{PLAIN, encode_log, manifest};
+use super::wals::{PLAIN, encode_wal, manifest};
 use crate::cli::terminal;
 use crate::inspect::schema::assert_valid;
 use crate::support::process::Command;
@@ -33,7 +33,7 @@ fn leveldb(comparator: &str, rows: &[Row]) -> StoreCopy {
         }
     }
     let store = chat();
-    store.change("000003.log", |log| *log = encode_log(PLAIN, 0, &[batch]));
+    store.change("000003.log", |wal| *wal = encode_wal(PLAIN, 0, &[batch]));
     store.change("MANIFEST-000002", |it| *it = manifest(&[&format!("1 {comparator} 2 3 3 4 4 0")]));
     store
 }

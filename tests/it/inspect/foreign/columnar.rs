@@ -26,7 +26,7 @@ fn read(bytes: &[u8]) -> beachdb::Result<(Vec<Vec<u8>>, u64)> {
         }
         Ok(())
     })?;
-    Ok((entries, totals.damaged))
+    Ok((entries, totals.corrupt))
 }
 
 #[test]

@@ -120,7 +120,7 @@ fn another_database_is_identified_and_left_alone() {
 /// file, or its CURRENT was written by hand in LevelDB's format. The test also flips each bit of
 /// CURRENT, removes CURRENT, and removes everything except the SSTables.
 #[test]
-fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> {
+fn a_corrupt_store_is_never_taken_for_another_database() -> beachdb::Result<()> {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
     let db = Db::open(&dir)?;
@@ -130,7 +130,7 @@ fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> 
     db.close()?;
 
     let current = fs::read(dir.join("CURRENT")).expect("CURRENT");
-    let is_damaged = |what: &str| {
+    let is_corrupt = |what: &str| {
         // A reader sleeps before it rechecks suspected corruption. With this runtime, the sleep
         // takes no time.
         let reader = Options::new().runtime(Arc::new(InlineRuntime::new(1)));
@@ -148,15 +148,15 @@ fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> 
             let mut flipped = current.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             fs::write(dir.join("CURRENT"), flipped).expect("CURRENT");
-            is_damaged(&format!("bit {bit}"));
+            is_corrupt(&format!("bit {bit}"));
         }
 
         let plain = [&current[..15], b"\n"].concat();
         fs::write(dir.join("CURRENT"), plain).expect("CURRENT");
-        is_damaged("as LevelDB writes it");
+        is_corrupt("as LevelDB writes it");
 
         fs::remove_file(dir.join("CURRENT")).expect("removed");
-        is_damaged("no CURRENT");
+        is_corrupt("no CURRENT");
     }
 
     for path in content(&dir).into_keys() {
@@ -164,7 +164,7 @@ fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> 
             fs::remove_file(path).expect("removed");
         }
     }
-    is_damaged("tables and a stranger");
+    is_corrupt("tables and a stranger");
     Ok(())
 }
 

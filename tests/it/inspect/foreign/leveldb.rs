@@ -301,7 +301,7 @@ fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<ListedVersion>, boo
 /// most two blocks, even in an SSTable without a footer. No version is invented, and every loss is
 /// reported.
 #[test]
-fn no_damage_invents_a_version_or_loses_one_silently() {
+fn no_corruption_invents_a_version_or_loses_one_silently() {
     let sound: BTreeMap<_, _> =
         files(&fixture("small")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect();
     let (all, _) = versions(&sound);

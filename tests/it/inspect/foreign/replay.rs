@@ -8,7 +8,7 @@ use super::leveldb::StoreCopy;
 use super::rocksdb::{batch_record, copy, find_without_locations};
 
 /// Creates a WAL from batches, each with its first sequence number, operation count and items.
-fn write_log(store: &StoreCopy, name: &str, batches: &[(u64, u32, &str)]) {
+fn write_wal(store: &StoreCopy, name: &str, batches: &[(u64, u32, &str)]) {
     let records = batches.iter().flat_map(|it| batch_record(it.0, it.1, it.2));
     fs::write(store.path(name), records.collect::<Vec<_>>()).expect("a file");
 }
@@ -20,7 +20,7 @@ fn write_prepared_commits_take_one_sequence_number_for_each_sub_batch() {
     for (next, [r, q, p]) in [(4, [3, 2, 1]), (6, [5, 4, 3])] {
         let store = copy("prepared");
         let group = "13 1 a v 1 b v 1 k p 1 k q 13 13 1 k r 13";
-        write_log(&store, "000004.log", &[(1, 5, group), (next, 1, "13 0 k 13")]);
+        write_wal(&store, "000004.log", &[(1, 5, group), (next, 1, "13 0 k 13")]);
         let (status, pairs, _) = store.beach("scan");
         assert_eq!((status, &*pairs), (0, "a\tv\nb\tv\n"));
         let older =
@@ -45,9 +45,9 @@ fn failed_over() -> StoreCopy {
     let store = copy("../pebble");
     store.change("OPTIONS-000003", |it| it.extend(b"[WAL Failover]\n  secondary_dir=second\n"));
     fs::create_dir(store.path("../second")).expect("a directory");
-    write_log(&store, "000020.log", &[(90_001, 1, "2 z p"), (90_002, 1, "2 z q")]);
-    write_log(&store, "../second/000020-001.log", &[(90_002, 1, "2 z q"), (90_003, 1, "2 z r")]);
-    write_log(&store, "000020-002.log", &[(90_004, 1, "2 z s")]);
+    write_wal(&store, "000020.log", &[(90_001, 1, "2 z p"), (90_002, 1, "2 z q")]);
+    write_wal(&store, "../second/000020-001.log", &[(90_002, 1, "2 z q"), (90_003, 1, "2 z r")]);
+    write_wal(&store, "000020-002.log", &[(90_004, 1, "2 z s")]);
     store
 }
 
@@ -91,10 +91,10 @@ fn the_suggested_link_supplies_a_moved_wal_directory() {
 #[test]
 fn unsupported_content_is_skipped_only_in_obsolete_files() {
     let (store, batches) = (copy("../pebble"), [(1, 1, "22 x"), (2, 1, "1 z old")]);
-    write_log(&store, "000002.log", &batches);
+    write_wal(&store, "000002.log", &batches);
     let (status, found, said) = store.beach("find --values z");
     assert!(status == 0 && found.contains("old") && said.contains("ingested"), "{said}");
-    write_log(&store, "000020.log", &batches);
+    write_wal(&store, "000020.log", &batches);
     assert_eq!(store.beach("find z").0, 5);
     let (store, plain) = (copy("prepared"), copy("plain-table"));
     let table = plain.files().find(|it| it.extension().is_some_and(|it| it == "sst"));

@@ -161,7 +161,7 @@ fn a_missing_file_is_named_with_the_option_that_may_explain_it() {
 
 /// The loss shows as a gap in the sequence numbers between the SSTables and the next WAL.
 #[test]
-fn a_missing_first_log_is_noticed() {
+fn a_missing_first_wal_is_noticed() {
     let store = copy("killed");
     fs::remove_file(store.path("000017.log")).expect("removed");
     let (status, _, said) = store.beach("get a/00000");
@@ -344,7 +344,7 @@ fn a_range_deletion_ends_with_its_table() {
 }
 
 #[test]
-fn the_manifest_reveals_lost_logs_and_overlapping_tables() {
+fn the_manifest_reveals_lost_wals_and_overlapping_tables() {
     for (edit, finding) in [
         ("8196 15 2 1 1", "BW013 corruption db/000015.log"),
         ("8196 14 2 700 1", "BW007 corruption db/000014.log@0x261+91"),

@@ -9,7 +9,7 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 use beachdb::{Error, Result};
 
-use super::logs::{NUMBERED, PLAIN, SYNCED, encode_log};
+use super::wals::{NUMBERED, PLAIN, SYNCED, encode_wal};
 
 fn records(count: u8, size: usize) -> Vec<Vec<u8>> {
     (0..count).map(|index| vec![0x80 + index; size]).collect()
@@ -21,9 +21,9 @@ fn read_during_write(before: &[u8], after: &[u8], renames: bool) -> Result<(Vec<
     let (vfs, path) = (SimVfs::new(), Path::new("/db/000009.log"));
     vfs.install(path, before)?;
     let file = vfs.open(path, Access::ReadWrite)?;
-    let (mut found, mut damaged) = (Vec::new(), 0);
-    let log = RecordFile { dialect: Dialect::Pebble, is_log: true, number: Some(9) };
-    log.walk::<Error>(&*file, before.len() as u64, &mut |part| {
+    let (mut found, mut corrupt) = (Vec::new(), 0);
+    let wal = RecordFile { dialect: Dialect::Pebble, is_wal: true, number: Some(9) };
+    wal.walk::<Error>(&*file, before.len() as u64, &mut |part| {
         if found.is_empty() {
             if renames {
                 vfs.rename(path, Path::new("/db/000012.log"))?;
@@ -32,12 +32,12 @@ fn read_during_write(before: &[u8], after: &[u8], renames: bool) -> Result<(Vec<
         }
         match part {
             ForeignPart::Record(record) => found.push(record.bytes.to_vec()),
-            ForeignPart::Hole(hole) => damaged += usize::from(hole.is_damage()),
+            ForeignPart::Hole(hole) => corrupt += usize::from(hole.is_corruption()),
             _ => {}
         }
         Ok(())
     })?;
-    Ok((found, damaged))
+    Ok((found, corrupt))
 }
 
 /// The first block is read when the writer is at the end of a record or inside the next one. The
@@ -45,14 +45,14 @@ fn read_during_write(before: &[u8], after: &[u8], renames: bool) -> Result<(Vec<
 /// same sequence of reads is real corruption.
 #[test]
 fn a_writer_that_overtakes_the_reader_is_not_corruption() -> Result<()> {
-    let (older, zeros) = (encode_log(NUMBERED, 4, &records(70, 1000)), vec![0; 70_000]);
+    let (older, zeros) = (encode_wal(NUMBERED, 4, &records(70, 1000)), vec![0; 70_000]);
     for (layout, old) in [(NUMBERED, &older), (SYNCED, &older), (PLAIN, &zeros)] {
         for (count, extra) in [(8, 0), (8, 3), (8, 500), (7, 0)] {
-            let after = encode_log(layout, 9, &records(count, 5000));
+            let after = encode_wal(layout, 9, &records(count, 5000));
             let written = 2 * (5000 + layout.1) + extra;
             let before = [&after[..written], &old[written..]].concat();
-            let (found, damaged) = read_during_write(&before, &after, false)?;
-            assert!(damaged == 0 && found == records(2, 5000), "{layout:?} {count} {extra}");
+            let (found, corrupt) = read_during_write(&before, &after, false)?;
+            assert!(corrupt == 0 && found == records(2, 5000), "{layout:?} {count} {extra}");
             let corrupt = [&before[..32 << 10], &after[32 << 10..]].concat();
             assert_eq!(read_during_write(&before, &corrupt, false)?.1, 1);
         }
@@ -63,9 +63,9 @@ fn a_writer_that_overtakes_the_reader_is_not_corruption() -> Result<()> {
 /// The newer WAL overwrites a part of the records, or all of them. A rename alone is harmless.
 #[test]
 fn a_wal_that_is_recycled_while_it_is_read_counts_as_moved() -> Result<()> {
-    let own = encode_log(NUMBERED, 9, &records(14, 5000));
+    let own = encode_wal(NUMBERED, 9, &records(14, 5000));
     for count in [40, 80] {
-        let newer = encode_log(NUMBERED, 12, &records(count, 1000));
+        let newer = encode_wal(NUMBERED, 12, &records(count, 1000));
         let read = read_during_write(&own, &newer, true).map(|it| (it.0.len(), it.1));
         assert!(matches!(read, Err(Error::Moved { .. })), "{count}: {read:?}");
     }

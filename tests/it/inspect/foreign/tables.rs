@@ -50,7 +50,7 @@ struct Listing {
     /// sequence number, kind and the CRC-32 of the value.
     blocks: Vec<(Range<usize>, String)>,
     ranges: Vec<String>,
-    damaged: u64,
+    corrupt: u64,
 }
 
 impl Listing {
@@ -81,7 +81,7 @@ impl Listing {
                 Ok(())
             })?;
 
-        Ok(Listing { damaged: totals.damaged, ..all })
+        Ok(Listing { corrupt: totals.corrupt, ..all })
     }
 
     fn lines(&self) -> String {
@@ -129,7 +129,7 @@ fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
         // RocksDB's listing omits the keys that the range deletions cover.
         let is_covered = |line: &&str| *name < *"v6" && ("key/00050".."key/00070").contains(line);
         let (covered, listed): (String, String) = lines.split_inclusive('\n').partition(is_covered);
-        assert_eq!((crc32fast::hash(listed.as_bytes()), all.damaged), (digest, 0), "{name}");
+        assert_eq!((crc32fast::hash(listed.as_bytes()), all.corrupt), (digest, 0), "{name}");
         assert_eq!(covered.lines().count(), if *name < *"v6" { 20 } else { 0 }, "{name}");
         assert!(all.ranges[0].starts_with("key/00050..key/000"), "{name}: {:?}", all.ranges);
 
@@ -168,7 +168,7 @@ fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
         let mut bytes = sound.clone();
         bytes[block.start + 9] ^= 4;
         let read = Listing::of(&bytes, None)?;
-        assert_eq!((read.lines(), read.damaged), (all.lines(), 1), "{name}");
+        assert_eq!((read.lines(), read.corrupt), (all.lines(), 1), "{name}");
     }
 
     for name in
@@ -220,7 +220,7 @@ fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
             let read = Listing::of(&bytes, None)?;
             assert_eq!(read.lines(), all.lines_outside(&lost), "{name} {size} {lost:?}");
             assert!(
-                read.damaged > 0 && (size == data_end || read.ranges == all.ranges),
+                read.corrupt > 0 && (size == data_end || read.ranges == all.ranges),
                 "{name} {size} {lost:?}"
             );
             assert!(
@@ -313,7 +313,7 @@ fn the_values_of_pebble_are_found_in_their_blocks() -> beachdb::Result<()> {
         line(b"b", 6, "put", b"\x80whole"),
         line(b"c", 5, "del", b""),
     ];
-    assert_eq!((read.lines(), read.damaged), (expected.concat(), 0));
+    assert_eq!((read.lines(), read.corrupt), (expected.concat(), 0));
     Ok(())
 }
 
@@ -327,7 +327,7 @@ fn a_large_index_is_read_in_parts() -> beachdb::Result<()> {
     let bytes = built.finish(2, Vec::new());
     let line = |it| line(key(it).as_bytes(), it, "put", b"");
     let read = Listing::of(&bytes, None)?;
-    assert!(read.damaged == 0 && read.lines() == (0..3500).map(line).collect::<String>());
+    assert!(read.corrupt == 0 && read.lines() == (0..3500).map(line).collect::<String>());
     let found = Listing::of(&bytes, Some(key(3000).as_bytes()))?;
     assert_eq!((found.lines(), found.blocks.len()), (line(3000), 2));
     Ok(())
@@ -381,8 +381,8 @@ fn range_keys_are_refused_in_a_store_but_not_in_a_single_sstable() {
 /// reveal its format.
 #[test]
 fn the_tool_shows_a_table_of_any_engine() {
-    let (sound, mut damaged) = (table("v5-xxh3-partitioned"), table("v5-xxh3-partitioned"));
-    damaged[20..30].fill(0);
+    let (sound, mut corrupt) = (table("v5-xxh3-partitioned"), table("v5-xxh3-partitioned"));
+    corrupt[20..30].fill(0);
     let read = |name| fs::read(fixture(name)).expect("a fixture");
 
     for (bytes, line, status, shown) in [
@@ -397,8 +397,8 @@ fn the_tool_shows_a_table_of_any_engine() {
         (&sound, "get it key/00052", 0, ",DEL_RANGE up to \"key/000"),
         (&sound, "get it nowhere", 1, "\"nowhere\" is not in the table; searched 0 blocks\n"),
         (&sound, "histogram it", 0, "key sizes in bytes: 261 counted"),
-        (&damaged, "it", 3, "block 0     CORRUPT  BT005: data block 0: checksum mismatch"),
-        (&damaged, "get it key/00000", 3, "CORRUPT BT005"),
+        (&corrupt, "it", 3, "block 0     CORRUPT  BT005: data block 0: checksum mismatch"),
+        (&corrupt, "get it key/00000", 3, "CORRUPT BT005"),
         (&sound[..3000], "it", 3, "it: table of LevelDB, RocksDB or Pebble, checksum xxh3"),
         (&table("v7-none-snappy"), "it", 0, "notice BT015: it was written without checksums"),
         (&read("pebble/000006.sst"), "it", 0, "it: table of Pebble, format 2"),
@@ -432,7 +432,7 @@ fn an_sstable_with_plain_keys_is_read() -> beachdb::Result<()> {
     for key in [&b"a"[..], b"dense/kernel/weights"] {
         let bytes = super::unverified::leveldb_table(key, b"value");
         let read = Listing::of(&bytes, Some(key))?;
-        assert_eq!((read.lines(), read.damaged), (line(key, 0, "put", b"value"), 0));
+        assert_eq!((read.lines(), read.corrupt), (line(key, 0, "put", b"value"), 0));
         let (status, _, said, _) = tool(&bytes, "it");
         assert!(status == 0 && said.contains("plain keys"), "{said}");
     }

@@ -7,8 +7,8 @@ use beachdb::foreign::format::record::{BLOCK_SIZE, masked};
 use serde_json::Value;
 
 use super::leveldb::StoreCopy;
-use super::logs::{NUMBERED, PLAIN, SYNCED, batch, encode_log};
 use super::tables::{internal_key, tables, varints};
+use super::wals::{NUMBERED, PLAIN, SYNCED, batch, encode_wal};
 use crate::inspect::schema::assert_valid;
 
 /// Returns a compressible value of about 12 bytes for each item.
@@ -53,18 +53,18 @@ fn value(entry: &Value) -> &str {
 
 /// The zeros replace a fragment's header, and the rest of the value must still be in place.
 #[test]
-fn a_damaged_wal_record_yields_every_surviving_byte() {
+fn a_corrupt_wal_record_yields_every_surviving_byte() {
     let (store, wallet) = (StoreCopy::of("small"), wallet(8000));
     let records = [batch(1, 1, "1 intact yes"), batch(2, 2, &format!("0 gone 1 data {wallet}"))];
     for layout in [PLAIN, NUMBERED, SYNCED] {
-        let mut log = encode_log(layout, 9, &records);
-        assert_eq!(recover(&store, "beach-walDump", &log), (1, vec![]));
-        let (status, found) = recover(&store, "beach-walDump", &log[..log.len() - 2000]);
+        let mut wal = encode_wal(layout, 9, &records);
+        assert_eq!(recover(&store, "beach-walDump", &wal), (1, vec![]));
+        let (status, found) = recover(&store, "beach-walDump", &wal[..wal.len() - 2000]);
         assert_eq!((status, found.len(), &found[0]["kind"]), (6, 2, &"del".into()));
         assert!(found[1]["seqno"] == 3 && found[1]["value_size"] == wallet.len());
         assert!(value(&found[1]) == &wallet[..wallet.len() - 2000], "{layout:?}");
-        log[BLOCK_SIZE..][..4096].fill(0);
-        let (status, found) = recover(&store, "beach-walDump", &log);
+        wal[BLOCK_SIZE..][..4096].fill(0);
+        let (status, found) = recover(&store, "beach-walDump", &wal);
         let same = value(&found[1]).bytes().zip(wallet.bytes()).filter(|(a, b)| a == b).count();
         assert_eq!((status, same), (3, wallet.len() - 4096 + layout.1), "{layout:?}");
     }
@@ -73,9 +73,9 @@ fn a_damaged_wal_record_yields_every_surviving_byte() {
 #[test]
 fn the_commands_that_miss_a_truncated_value_suggest_the_option() {
     let store = StoreCopy::of("small");
-    let log = encode_log(PLAIN, 0, &[batch(500, 1, &format!("1 data {}", wallet(4000)))]);
+    let wal = encode_wal(PLAIN, 0, &[batch(500, 1, &format!("1 data {}", wallet(4000)))]);
     for name in ["000010.log", "../renamed"] {
-        fs::write(store.path(name), &log[..40_000]).expect("a file");
+        fs::write(store.path(name), &wal[..40_000]).expect("a file");
     }
     for line in ["get data", "find data", "check", "wal db", "wal --pretty db", "wal renamed"] {
         let (status, printed, said) = store.beach(line);
@@ -88,7 +88,7 @@ fn the_commands_that_miss_a_truncated_value_suggest_the_option() {
 
 /// The truncated file has no intact block, so this also runs the most expensive search for blocks.
 #[test]
-fn a_damaged_block_yields_the_beginning_of_its_value() {
+fn a_corrupt_block_yields_the_beginning_of_its_value() {
     let (store, wallet) = (StoreCopy::of("small"), wallet(4000));
     let mut table = leveldb_table(&internal_key("data", 7, 1), wallet.as_bytes());
     assert_eq!(recover(&store, "beach-sstDump", &table), (1, vec![]));

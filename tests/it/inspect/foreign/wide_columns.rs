@@ -25,6 +25,6 @@ fn the_terminal_views_decode_columns_and_blob_references() {
     ] {
         assert!(table.contains(text), "{text}: {table}");
     }
-    let log = store.tool("beach-walDump", "--pretty db/000018.log", "").1;
-    assert!(log.contains("bio=v116, name=v392"), "{log}");
+    let wal = store.tool("beach-walDump", "--pretty db/000018.log", "").1;
+    assert!(wal.contains("bio=v116, name=v392"), "{wal}");
 }

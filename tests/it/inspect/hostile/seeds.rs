@@ -18,7 +18,7 @@ type Seed = (&'static str, String, Vec<u8>);
 /// The maximum number of frames or data blocks of one file that become seeds.
 const PARTS_MAX: usize = 4;
 
-const LOGS: [&str; 5] = [
+const WALS: [&str; 5] = [
     "v1/keyspaces/000004.wal",
     "v1/crashed/000023.wal",
     "v1/checkpoint/000028.wal",
@@ -49,7 +49,7 @@ const REQUESTS: [(&str, &[u8]); 3] = [
 
 pub(super) fn all() -> Vec<Seed> {
     let mut seeds = Vec::new();
-    for path in LOGS {
+    for path in WALS {
         let bytes = read(path);
         add_frame_seeds(&mut seeds, path, &bytes, FileKind::Wal);
         let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 64;

@@ -7,10 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use beachdb::inspect::check::{CheckOptions, check};
 use beachdb::inspect::inventory::StoreView;
-use beachdb::inspect::live_files;
 use beachdb::inspect::manifest::history::ManifestHistory;
-use beachdb::inspect::wal::read_log;
-use beachdb::inspect::{Code, Finding};
+use beachdb::inspect::wal::read_wal;
+use beachdb::inspect::{Code, Finding, live_files};
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::Vfs;
 use beachdb::vfs::fault::{FaultVfs, OpKind};
@@ -94,13 +93,13 @@ fn an_ingest_between_taking_a_view_and_reading_it_is_no_gap() {
     let view = StoreView::take(&sim, Path::new(DIR)).expect("a view");
     ingest("b");
     db.put("c", "behind").expect("put");
-    let log = view.logs.last().expect("a log");
-    let mut damage: Vec<Finding> = Vec::new();
-    let totals = read_log(&*log.file, &log.expect, &mut |item| {
-        damage.extend(item.finding().filter(|found| found.is_damage()).cloned());
+    let wal = view.wals.last().expect("a log");
+    let mut corruption: Vec<Finding> = Vec::new();
+    let totals = read_wal(&*wal.file, &wal.expect, &mut |item| {
+        corruption.extend(item.finding().filter(|found| found.is_corruption()).cloned());
         Ok::<(), Error>(())
     });
-    assert_eq!(damage, []);
+    assert_eq!(corruption, []);
     let totals = totals.expect("read");
     assert_eq!((totals.batches, totals.ops_missing), (1, 0));
 }
@@ -155,6 +154,6 @@ fn the_manifest_history_is_readable_while_a_full_compaction_removes_files() {
     with_a_purge_at_every_step(|vfs, dir| {
         let history = ManifestHistory::of_store(vfs, dir).expect("a history");
         let totals = history.read(&mut |_| Ok::<(), Error>(())).expect("the edits");
-        assert!(totals.damaged == 0 && totals.edits > 0, "{totals:?}");
+        assert!(totals.corrupt == 0 && totals.edits > 0, "{totals:?}");
     });
 }

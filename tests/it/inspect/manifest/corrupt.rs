@@ -76,17 +76,17 @@ fn every_flipped_bit_is_named_and_hides_no_other_edit() {
     assert_eq!(edits.last().map(|(offset, size, _)| offset + size), Some(bytes.len() as u64));
     let mut flips = 0;
     for bit in (0..bytes.len() * 8).step_by(by_tier(23, 1)) {
-        let mut damaged = bytes.clone();
-        damaged[bit / 8] ^= 1 << (bit % 8);
+        let mut corrupt = bytes.clone();
+        corrupt[bit / 8] ^= 1 << (bit % 8);
         let at = (bit / 8) as u64;
         let inside = |(offset, size, _): &&(u64, u64, Edit)| (*offset..offset + size).contains(&at);
         let (begin, end) = edits.iter().find(inside).map_or((0, 64), |it| (it.0, it.0 + it.1));
-        let (shown, findings) = read(&damaged);
+        let (shown, findings) = read(&corrupt);
         let others: Vec<_> = edits.iter().filter(|edit| !inside(edit)).cloned().collect();
         assert_eq!(shown, others, "bit {} of byte {at}", bit % 8);
         let [found] = findings.as_slice() else { panic!("byte {at}: {findings:?}") };
         let offset = found.offset.expect("a place");
-        assert!(found.is_damage() && (begin..end).contains(&offset), "byte {at}: {found}");
+        assert!(found.is_corruption() && (begin..end).contains(&offset), "byte {at}: {found}");
         let code = if begin == 0 { Code::ManifestHeader } else { Code::ManifestFlip };
         assert_eq!(found.code, code, "byte {at}: {found}");
         flips += 1;
@@ -129,7 +129,7 @@ pub(super) fn append(bytes: &mut Vec<u8>, payload: &[u8]) {
 }
 
 /// Returns the files of [`small`], corrupted so that they cause a finding with this code.
-fn damaged(code: Code) -> Files {
+fn corrupt(code: Code) -> Files {
     let mut files = small(42, 1 << 20);
     let edits = read(file_named(&mut files, "MANIFEST")).0;
     let place = |index: usize| edits[index].0 as usize..(edits[index].0 + edits[index].1) as usize;
@@ -137,7 +137,7 @@ fn damaged(code: Code) -> Files {
     let manifest = file_named(&mut files, "MANIFEST");
 
     match code {
-        Code::CurrentDamaged => file_named(&mut files, "CURRENT")[3] ^= 4,
+        Code::CurrentCorrupt => file_named(&mut files, "CURRENT")[3] ^= 4,
         Code::ManifestHeader => manifest[20..24].fill(0x77),
         Code::ManifestFlip => manifest[place(2).start + 60] ^= 0x10,
         Code::ManifestZeros => manifest[place(2)].fill(0),
@@ -192,13 +192,13 @@ fn fixtures() -> PathBuf {
 /// of a manifest or CURRENT. `BEACH_FIXTURES=1` regenerates the files, and `UPDATE_GOLDEN=1` the
 /// output.
 #[test]
-fn every_kind_of_damage_has_a_fixture_and_a_dump() {
+fn every_kind_of_corruption_has_a_fixture_and_a_dump() {
     let is_ours = |code: &&Code| code.id().starts_with("BM") || code.id().starts_with("BC");
     for code in Code::ALL.iter().filter(is_ours) {
         let dir = fixtures().join(code.id());
         if env::var_os("BEACH_FIXTURES").is_some() {
             fs::create_dir_all(&dir).expect("the directory");
-            for (name, bytes) in damaged(*code) {
+            for (name, bytes) in corrupt(*code) {
                 fs::write(dir.join(name), bytes).expect("a file");
             }
         }
@@ -217,8 +217,8 @@ fn every_kind_of_damage_has_a_fixture_and_a_dump() {
         }
         let expected = fs::read_to_string(&path).unwrap_or_default();
         assert_eq!(shown, expected, "{code} differs; UPDATE_GOLDEN=1 makes the text anew");
-        let is_damage = code.severity() == beachdb::inspect::Severity::Damage;
-        assert_eq!(status, if is_damage { 3 } else { 0 }, "{code}");
+        let is_corruption = code.severity() == beachdb::inspect::Severity::Corruption;
+        assert_eq!(status, if is_corruption { 3 } else { 0 }, "{code}");
 
         let found = format!("\"code\":\"{code}\"");
         for words in [&["check", "--json", code.id()][..], &["--json", code.id()]] {

@@ -49,9 +49,9 @@ fn a_healthy_directory_has_no_findings() {
 #[test]
 fn files_that_are_not_in_the_manifest_are_reported() {
     let beach = Beach::busy();
-    let other = Beach::log_of(30);
+    let other = Beach::wal_of(30);
     let table = &beach.names(".sst")[0];
-    let log = &other.names(".wal")[0];
+    let wal = &other.names(".wal")[0];
 
     for (code, name, bytes) in [
         (Code::Leftover, "CURRENT.tmp", b"MANIFEST".to_vec()),
@@ -62,14 +62,14 @@ fn files_that_are_not_in_the_manifest_are_reported() {
         (Code::Orphan, "000901.sst", b"half a tab".to_vec()),
         (Code::Orphan, "000902.wal", Vec::new()),
         (Code::Orphan, "MANIFEST-000903", Vec::new()),
-        (Code::FileOfAnotherStore, "000904.wal", fs::read(other.path(log)).expect("a log")),
+        (Code::FileOfAnotherStore, "000904.wal", fs::read(other.path(wal)).expect("a log")),
     ] {
         fs::write(beach.path(name), bytes).expect("a file");
         assert_eq!(codes(&beach.store()), [(code, name.to_owned())]);
 
         let ran = beach.run(MANIFEST, &["check", "sand"]);
-        let is_damage = code == Code::FileOfAnotherStore;
-        assert_eq!(ran.code, if is_damage { 3 } else { 0 }, "{name}: {}", ran.out);
+        let is_corruption = code == Code::FileOfAnotherStore;
+        assert_eq!(ran.code, if is_corruption { 3 } else { 0 }, "{name}: {}", ran.out);
         assert!(ran.out.contains(code.id()) && ran.out.contains(name), "{}", ran.out);
 
         fs::remove_file(beach.path(name)).expect("remove");
@@ -101,9 +101,9 @@ fn files_that_do_not_match_the_manifest_are_reported() {
         (Code::TableCut, 1),
         (Code::TableCut, 2),
         (Code::TableForeign, 3),
-        (Code::LogMissing, 4),
-        (Code::LogStranger, 5),
-        (Code::LogCut, 6),
+        (Code::WalMissing, 4),
+        (Code::WalStranger, 5),
+        (Code::WalCut, 6),
     ] {
         let beach = on_disk(&store_with_history(12, 1 << 20));
         let name = match change {
@@ -114,8 +114,8 @@ fn files_that_do_not_match_the_manifest_are_reported() {
 
         match change {
             0 | 4 => fs::remove_file(path).expect("remove"),
-            1 => beach.damage(&name, |bytes| bytes.truncate(bytes.len() - 1)),
-            2 => beach.damage(&name, |bytes| bytes.push(0)),
+            1 => beach.corruption(&name, |bytes| bytes.truncate(bytes.len() - 1)),
+            2 => beach.corruption(&name, |bytes| bytes.push(0)),
             3 => {
                 // This SSTable has the same size, and differs only in its ids.
                 let bytes = fs::read(&path).expect("a table");
@@ -124,7 +124,7 @@ fn files_that_do_not_match_the_manifest_are_reported() {
                 fs::write(&path, same).expect("a table");
             }
             5 => drop(fs::copy(other.path(&name), &path).expect("a copy")),
-            _ => beach.damage(&name, |bytes| bytes.truncate(bytes.len() - 1)),
+            _ => beach.corruption(&name, |bytes| bytes.truncate(bytes.len() - 1)),
         }
 
         assert!(codes(&beach.store()).contains(&(code, name.clone())), "{change}: {name}");
@@ -152,9 +152,11 @@ fn a_concurrent_writer_causes_no_corruption_report() {
             }
         });
         for _ in 0..150 {
-            let damage: Vec<_> =
-                directory_findings(&store).into_iter().filter(|found| found.is_damage()).collect();
-            assert_eq!(damage, []);
+            let corruption: Vec<_> = directory_findings(&store)
+                .into_iter()
+                .filter(|found| found.is_corruption())
+                .collect();
+            assert_eq!(corruption, []);
         }
         done.store(true, std::sync::atomic::Ordering::Relaxed);
     });

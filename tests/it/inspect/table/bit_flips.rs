@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use beachdb::Error;
-use beachdb::inspect::table::doctor::{DamageCause, changes, doctor};
+use beachdb::inspect::table::doctor::{CorruptionCause, changes, doctor};
 use beachdb::inspect::table::{at, layout, part};
 use beachdb::inspect::{Code, Compression};
 
@@ -13,11 +13,11 @@ use crate::support::by_tier;
 /// Returns the finding code for corruption in this part.
 fn code(part: &str) -> Code {
     match part {
-        "footer" => Code::FooterDamaged,
-        "properties" => Code::PropertiesDamaged,
-        "filter" => Code::FilterDamaged,
-        "index" | "root" => Code::IndexDamaged,
-        _ => Code::BlockDamaged,
+        "footer" => Code::FooterCorrupt,
+        "properties" => Code::PropertiesCorrupt,
+        "filter" => Code::FilterCorrupt,
+        "index" | "root" => Code::IndexCorrupt,
+        _ => Code::BlockCorrupt,
     }
 }
 
@@ -29,17 +29,17 @@ fn every_flipped_bit_costs_its_own_block_at_most() {
     for compression in [Compression::None, Compression::Lz4] {
         let bytes = small(compression);
         let sound = read(&bytes).expect("a reading");
-        assert_eq!(sound.damaged, 0, "{:?}", sound.findings);
+        assert_eq!(sound.corrupt, 0, "{:?}", sound.findings);
         assert!(sound.parts.len() >= 9 && sound.entries.len() == 28, "{:?}", sound.parts);
 
         for bit in (0..bytes.len() * 8).step_by(by_tier(67, 1)) {
-            let mut damaged = bytes.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
+            let mut corrupt = bytes.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
             let place = (bit / 8) as u64;
             let hit = sound.parts.iter().find(|part| (part.offset..part.end).contains(&place));
             let hit = hit.expect("a part");
 
-            let seen = read(&damaged).expect("a reading");
+            let seen = read(&corrupt).expect("a reading");
             let [finding] = &seen.findings[..] else { panic!("bit {bit}: {:?}", seen.findings) };
             assert_eq!((finding.code, finding.offset), (code(&hit.name), Some(hit.offset)));
             let named = format!("bit {} at {place:#x}", bit % 8);
@@ -56,18 +56,18 @@ fn every_flipped_bit_costs_its_own_block_at_most() {
                 }
             }
 
-            let file = MemoryFile::of(damaged.clone());
+            let file = MemoryFile::of(corrupt.clone());
             let diagnoses = doctor(&file, &[]).expect("a diagnosis");
             assert_eq!(diagnoses.len(), 1);
             assert_eq!(
                 diagnoses[0].causes,
-                [DamageCause::FlippedBit { offset: place, bit: (bit % 8) as u8 }]
+                [CorruptionCause::FlippedBit { offset: place, bit: (bit % 8) as u8 }]
             );
 
             for (offset, cure) in changes(&diagnoses) {
-                damaged[offset as usize..][..cure.len()].copy_from_slice(&cure);
+                corrupt[offset as usize..][..cure.len()].copy_from_slice(&cure);
             }
-            assert!(damaged == bytes, "bit {bit}");
+            assert!(corrupt == bytes, "bit {bit}");
         }
     }
 }
@@ -78,10 +78,10 @@ fn the_layout_has_no_gap_whatever_bit_is_flipped() {
     for compression in [Compression::None, Compression::Lz4] {
         let bytes = small(compression);
         for bit in (0..bytes.len() * 8).step_by(by_tier(101, 3)) {
-            let mut damaged = bytes.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
+            let mut corrupt = bytes.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
             let mut end = 0;
-            layout(&MemoryFile::of(damaged), false, &mut |region| {
+            layout(&MemoryFile::of(corrupt), false, &mut |region| {
                 assert_eq!(region.offset, end, "bit {bit}: {region:?}");
                 assert!(region.size > 0 && !region.name.is_empty());
                 end += region.size;
@@ -151,7 +151,7 @@ fn wide_blocks_are_laid_out_too() {
     .expect("a layout");
     assert_eq!((end, wide), (bytes.len() as u64, 6));
     let seen = read(&bytes).expect("a reading");
-    assert_eq!((seen.damaged, seen.entries.len()), (0, 3));
+    assert_eq!((seen.corrupt, seen.entries.len()), (0, 3));
 }
 
 /// The bytes of a part match its regions, and a part that does not exist is not found.

@@ -128,7 +128,7 @@ pub(super) struct TableReport {
     /// Each entry as the offset of its block, its key, its trailer and its value.
     pub(super) entries: Vec<(u64, Vec<u8>, u64, Vec<u8>)>,
     pub(super) parts: Vec<Part>,
-    pub(super) damaged: u64,
+    pub(super) corrupt: u64,
 }
 
 pub(super) fn read(bytes: &[u8]) -> Result<TableReport> {
@@ -156,13 +156,13 @@ pub(super) fn read(bytes: &[u8]) -> Result<TableReport> {
                 let (key, value) = (entry.key.to_vec(), entry.value.to_vec());
                 read.entries.push((block, key, entry.trailer.0, value));
             }
-            TableItem::Damage(_) => {}
+            TableItem::Corruption(_) => {}
         }
         Ok::<(), Error>(())
     })?;
 
-    read.damaged = totals.damaged;
-    assert_eq!(read.findings.len() as u64, totals.damaged);
+    read.corrupt = totals.corrupt;
+    assert_eq!(read.findings.len() as u64, totals.corrupt);
     read.parts.sort_by_key(|part| part.offset);
     Ok(read)
 }

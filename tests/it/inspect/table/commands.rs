@@ -56,11 +56,11 @@ fn get_reports_the_filter_result_and_the_versions() {
     }
     assert!(negatives > 5, "the filter hides most strangers");
 
-    let mut damaged = bytes.clone();
+    let mut corrupt = bytes.clone();
     let offset = found.of_kind("block")[0]["offset"].as_u64().expect("an offset") as usize;
-    damaged[offset + 30] ^= 1;
-    damaged[offset + 31] ^= 1;
-    let beach = dir_with_table(&damaged);
+    corrupt[offset + 30] ^= 1;
+    corrupt[offset + 31] ^= 1;
+    let beach = dir_with_table(&corrupt);
     let blocked = json(&beach, &["get", "t.sst", "shore:003"], "sstDump-get");
     assert_eq!((blocked.code, blocked.of_kind("finding").len()), (3, 1));
     assert_eq!(json(&beach, &["get", "t.sst", "zebra"], "sstDump-get").code, 1);
@@ -192,15 +192,15 @@ fn the_dump_matches_its_schema() {
     let sound = json(&beach, &["--entries", "sand"], "sstDump");
     assert_eq!((sound.code, sound.of_kind("finding").len()), (0, 0));
     for name in beach.names(".sst") {
-        beach.damage(&name, |bytes| {
+        beach.corruption(&name, |bytes| {
             bytes[20] ^= 0x11;
             let filter = bytes.len() - 64 + 40;
             bytes[filter] ^= 1;
         });
     }
-    let damaged = json(&beach, &["--entries", "sand"], "sstDump");
-    assert_eq!(damaged.code, 3);
-    let findings = damaged.of_kind("finding");
+    let corrupt = json(&beach, &["--entries", "sand"], "sstDump");
+    assert_eq!(corrupt.code, 3);
+    let findings = corrupt.of_kind("finding");
     assert_eq!(findings.len(), 2 * beach.names(".sst").len());
     assert!(findings.iter().all(|found| found["level"].is_number()));
     let of_data = findings.iter().filter(|found| found["code"] == "BT005");

@@ -2,14 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use beachdb::inspect::table::doctor::{DamageCause, Diagnosis, changes, doctor, write_fixed};
+use beachdb::inspect::table::doctor::{CorruptionCause, Diagnosis, changes, doctor, write_fixed};
 use beachdb::inspect::{Code, Compression};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 
 use super::builders::{MemoryFile, Part, read, small, table};
-use crate::support::by_tier;
-use crate::support::noise;
+use crate::support::{by_tier, noise};
 
 /// Builds an SSTable with pseudo-random values, in blocks of at least 4 KiB.
 fn large(id: u64, first: u64) -> Vec<u8> {
@@ -58,9 +57,9 @@ fn the_index_of_large_blocks_is_rebuilt() -> beachdb::Result<()> {
     let bytes = std::fs::read(dir.path().join(format!("{}.sst", db.tables()[0].1.number)));
     let bytes = bytes.expect("an SSTable");
     let index = part(&bytes, "index");
-    let mut damaged = bytes.clone();
-    damaged[index.offset as usize..index.end as usize].fill(0);
-    assert!(apply_fixes(&damaged, &diagnose(&damaged)) == bytes);
+    let mut corrupt = bytes.clone();
+    corrupt[index.offset as usize..index.end as usize].fill(0);
+    assert!(apply_fixes(&corrupt, &diagnose(&corrupt)) == bytes);
     Ok(())
 }
 
@@ -76,13 +75,13 @@ fn filter_index_and_footer_are_rebuilt_from_the_other_parts() {
             for (from, upto, fill) in
                 [(start, end, 0), (start, end, 0xff), (start + 3, end - 20, 0), (start, end - 5, 7)]
             {
-                let mut damaged = bytes.clone();
-                damaged[from..upto].fill(fill);
-                let diagnoses = diagnose(&damaged);
+                let mut corrupt = bytes.clone();
+                corrupt[from..upto].fill(fill);
+                let diagnoses = diagnose(&corrupt);
                 assert_eq!(diagnoses.len(), 1, "{name} {from}..{upto}: {diagnoses:?}");
-                let seen = read(&damaged).expect("a reading");
+                let seen = read(&corrupt).expect("a reading");
                 assert!(seen.entries == entries, "{name} {from}..{upto}");
-                assert!(apply_fixes(&damaged, &diagnoses) == bytes, "{name} {from}..{upto} {fill}");
+                assert!(apply_fixes(&corrupt, &diagnoses) == bytes, "{name} {from}..{upto} {fill}");
             }
         }
     }
@@ -125,19 +124,19 @@ fn blocks_after_a_corrupt_one_are_found_without_an_index() {
         let index = part(&bytes, "index");
         for name in ["data block 0", "data block 3"] {
             let lost = part(&bytes, name);
-            let mut damaged = bytes.clone();
-            damaged[index.offset as usize..index.end as usize - 3].fill(0xff);
-            damaged[lost.offset as usize + 10] ^= 0x5a;
-            damaged[lost.offset as usize + 20] ^= 0x5a;
-            let seen = read(&damaged).expect("a reading");
+            let mut corrupt = bytes.clone();
+            corrupt[index.offset as usize..index.end as usize - 3].fill(0xff);
+            corrupt[lost.offset as usize + 10] ^= 0x5a;
+            corrupt[lost.offset as usize + 20] ^= 0x5a;
+            let seen = read(&corrupt).expect("a reading");
             let kept = sound.entries.iter().filter(|entry| entry.0 != lost.offset);
             assert!(kept.eq(seen.entries.iter()), "{name}: {:?}", seen.findings);
             let found: Vec<_> =
                 seen.findings.iter().map(|found| (found.code, found.offset)).collect();
             let expected =
-                [(Code::IndexDamaged, Some(index.offset)), (Code::BlockDamaged, Some(lost.offset))];
+                [(Code::IndexCorrupt, Some(index.offset)), (Code::BlockCorrupt, Some(lost.offset))];
             assert_eq!(found, expected, "{name}");
-            assert!(changes(&diagnose(&damaged)).is_empty(), "{name}");
+            assert!(changes(&diagnose(&corrupt)).is_empty(), "{name}");
         }
     }
 }
@@ -149,15 +148,15 @@ fn a_fix_that_fails_the_checksum_is_not_offered() {
     let bytes = large(9, 0);
     let filter = part(&bytes, "filter");
     let (start, end) = (filter.offset as usize, filter.end as usize);
-    let mut damaged = bytes.clone();
+    let mut corrupt = bytes.clone();
     // Change some bits and update the checksum, so that it belongs to a filter that these keys do
     // not produce.
-    damaged[start + 8] ^= 0x81;
-    let crc = crc32(&damaged[start..end - 4]) ^ 9 ^ filter.offset as u32;
-    damaged[end - 4..end].copy_from_slice(&crc.to_le_bytes());
-    damaged[start..start + 80].fill(0);
-    let diagnoses = diagnose(&damaged);
-    assert_eq!((diagnoses.len(), diagnoses[0].finding.code), (1, Code::FilterDamaged));
+    corrupt[start + 8] ^= 0x81;
+    let crc = crc32(&corrupt[start..end - 4]) ^ 9 ^ filter.offset as u32;
+    corrupt[end - 4..end].copy_from_slice(&crc.to_le_bytes());
+    corrupt[start..start + 80].fill(0);
+    let diagnoses = diagnose(&corrupt);
+    assert_eq!((diagnoses.len(), diagnoses[0].finding.code), (1, Code::FilterCorrupt));
     assert_eq!(diagnoses[0].cure, None);
 }
 
@@ -181,9 +180,9 @@ fn bytes_after_the_footer_are_removed() {
 fn bytes_missing_in_the_middle_are_counted() {
     let bytes = large(9, 0);
     let lost = part(&bytes, "data block 3");
-    let mut damaged = bytes.clone();
-    damaged.drain(lost.offset as usize + 10..lost.offset as usize + 110);
-    let seen = read(&damaged).expect("a reading");
+    let mut corrupt = bytes.clone();
+    corrupt.drain(lost.offset as usize + 10..lost.offset as usize + 110);
+    let seen = read(&corrupt).expect("a reading");
     assert_eq!(seen.findings[0].code, Code::TableCut);
     assert!(
         seen.findings[0].why.contains("100 bytes before it are missing"),
@@ -193,7 +192,7 @@ fn bytes_missing_in_the_middle_are_counted() {
     let before = seen.entries.iter().filter(|entry| entry.0 < lost.offset).count();
     let whole = read(&bytes).expect("a reading").entries;
     assert_eq!(before, whole.iter().filter(|entry| entry.0 < lost.offset).count());
-    assert!(changes(&diagnose(&damaged)).is_empty());
+    assert!(changes(&diagnose(&corrupt)).is_empty());
 }
 
 /// A sector or a page is overwritten with zeros or ones. The range is located exactly, no fix is
@@ -205,12 +204,12 @@ fn overwritten_sectors_are_named() {
     let sector = hit.offset.next_multiple_of(512);
 
     for fill in [0, 0xff] {
-        let mut damaged = bytes.clone();
-        damaged[sector as usize..sector as usize + 512].fill(fill);
+        let mut corrupt = bytes.clone();
+        corrupt[sector as usize..sector as usize + 512].fill(fill);
 
-        let diagnoses = diagnose(&damaged);
+        let diagnoses = diagnose(&corrupt);
         assert_eq!(diagnoses.len(), 1);
-        let DamageCause::Overwritten { offset, size, byte, sector_size: 512 } =
+        let CorruptionCause::Overwritten { offset, size, byte, sector_size: 512 } =
             diagnoses[0].causes[0]
         else {
             panic!("{diagnoses:?}");
@@ -220,23 +219,28 @@ fn overwritten_sectors_are_named() {
         assert_eq!((diagnoses[0].finding.offset, &diagnoses[0].cure), (Some(hit.offset), &None));
     }
 
-    let mut damaged = bytes.clone();
-    damaged[8192..12_288].fill(0);
-    let diagnoses = diagnose(&damaged);
+    let mut corrupt = bytes.clone();
+    corrupt[8192..12_288].fill(0);
+    let diagnoses = diagnose(&corrupt);
     assert_eq!(diagnoses.len(), 2, "a page lies over two blocks: {diagnoses:?}");
     for diagnosis in diagnoses {
         assert!(
             matches!(
                 diagnosis.causes[..],
-                [DamageCause::Overwritten { byte: 0, sector_size: 4096, .. }]
+                [CorruptionCause::Overwritten { byte: 0, sector_size: 4096, .. }]
             ),
             "{diagnosis:?}"
         );
     }
 }
 
-fn elsewhere(offset: u64, size: u64, from_path: Option<PathBuf>, from_offset: u64) -> DamageCause {
-    DamageCause::Elsewhere { offset, size, from_offset, from_path }
+fn elsewhere(
+    offset: u64,
+    size: u64,
+    from_path: Option<PathBuf>,
+    from_offset: u64,
+) -> CorruptionCause {
+    CorruptionCause::Elsewhere { offset, size, from_offset, from_path }
 }
 
 /// Overwrites data with a block of the same size, with sectors of the same file, with sectors of
@@ -248,30 +252,30 @@ fn bytes_from_elsewhere_are_traced() {
     let (from, to) = (b.offset as usize, a.offset as usize);
     let size = (b.end - b.offset) as usize;
     assert_eq!(size as u64, a.end - a.offset, "blocks of one size");
-    let mut damaged = bytes.clone();
-    damaged.copy_within(from..from + size, to);
-    let causes = &diagnose(&damaged)[0].causes;
+    let mut corrupt = bytes.clone();
+    corrupt.copy_within(from..from + size, to);
+    let causes = &diagnose(&corrupt)[0].causes;
     assert_eq!(*causes, [elsewhere(a.offset, size as u64, None, b.offset)]);
 
-    let mut damaged = bytes.clone();
-    damaged.copy_within(16_384..17_408, 5_120);
-    let causes = &diagnose(&damaged)[0].causes;
+    let mut corrupt = bytes.clone();
+    corrupt.copy_within(16_384..17_408, 5_120);
+    let causes = &diagnose(&corrupt)[0].causes;
     assert_eq!(*causes, [elsewhere(5_120, 1024, None, 16_384)]);
 
-    let mut damaged = bytes.clone();
-    damaged[5_120..6_144].copy_from_slice(&other[20_480..21_504]);
+    let mut corrupt = bytes.clone();
+    corrupt[5_120..6_144].copy_from_slice(&other[20_480..21_504]);
     let stranger = MemoryFile::named("other.sst", other.clone());
-    let diagnoses = doctor(&MemoryFile::of(damaged), &[&stranger]).expect("a diagnosis");
+    let diagnoses = doctor(&MemoryFile::of(corrupt), &[&stranger]).expect("a diagnosis");
     let file = Some(Path::new("other.sst").to_owned());
     assert_eq!(diagnoses[0].causes, [elsewhere(5_120, 1024, file, 20_480)]);
 
-    let mut damaged = bytes.clone();
-    damaged[to..to + size].copy_from_slice(&other[to..to + size]);
-    assert_eq!(diagnose(&damaged)[0].causes, [DamageCause::Foreign]);
+    let mut corrupt = bytes.clone();
+    corrupt[to..to + size].copy_from_slice(&other[to..to + size]);
+    assert_eq!(diagnose(&corrupt)[0].causes, [CorruptionCause::Foreign]);
 
-    let mut damaged = bytes;
-    damaged[to + 2000] ^= 0x55;
-    assert_eq!(diagnose(&damaged)[0].causes, [DamageCause::Unknown]);
+    let mut corrupt = bytes;
+    corrupt[to + 2000] ^= 0x55;
+    assert_eq!(diagnose(&corrupt)[0].causes, [CorruptionCause::Unknown]);
 }
 
 /// Overwrites a few bytes of a block, in the common prefix of its keys and at many other offsets.
@@ -282,16 +286,16 @@ fn a_partly_overwritten_block_is_not_diagnosed_as_foreign() {
     let hit = part(&bytes, "data block 1");
     let (start, end) = (hit.offset as usize, hit.end as usize);
     for at in (start..start + 24).chain((start + 24..end - 4).step_by(31)) {
-        let mut damaged = bytes.clone();
-        damaged[at..at + 4].copy_from_slice(b"XXXX");
-        let diagnoses = diagnose(&damaged);
-        assert!(diagnoses.iter().all(|it| !it.causes.contains(&DamageCause::Foreign)), "{at}");
+        let mut corrupt = bytes.clone();
+        corrupt[at..at + 4].copy_from_slice(b"XXXX");
+        let diagnoses = diagnose(&corrupt);
+        assert!(diagnoses.iter().all(|it| !it.causes.contains(&CorruptionCause::Foreign)), "{at}");
     }
     let one = [(b"a".to_vec(), 1, Some(b"f7Kq9ZxL2m".to_vec()))];
     for (at, bytes) in [(9, b"XXXX"), (8, b"zzzz")] {
-        let mut damaged = table(9, 4096, Compression::None, one.to_vec());
-        damaged[at..at + 4].copy_from_slice(bytes);
-        assert_eq!(diagnose(&damaged)[0].causes, [DamageCause::Unknown]);
+        let mut corrupt = table(9, 4096, Compression::None, one.to_vec());
+        corrupt[at..at + 4].copy_from_slice(bytes);
+        assert_eq!(diagnose(&corrupt)[0].causes, [CorruptionCause::Unknown]);
     }
 }
 
@@ -301,18 +305,18 @@ fn a_partly_overwritten_block_is_not_diagnosed_as_foreign() {
 fn a_wrong_filter_with_a_valid_checksum_gets_no_fix() {
     let bytes = large(9, 0);
     let filter = part(&bytes, "filter");
-    let mut damaged = bytes.clone();
+    let mut corrupt = bytes.clone();
     let (start, end) = (filter.offset as usize, filter.end as usize);
-    damaged[start + 8..end - 12].fill(0);
-    let crc = crc32(&damaged[start..end - 4]) ^ 9 ^ filter.offset as u32;
-    damaged[end - 4..end].copy_from_slice(&crc.to_le_bytes());
-    let mut diagnoses = diagnose(&damaged);
+    corrupt[start + 8..end - 12].fill(0);
+    let crc = crc32(&corrupt[start..end - 4]) ^ 9 ^ filter.offset as u32;
+    corrupt[end - 4..end].copy_from_slice(&crc.to_le_bytes());
+    let mut diagnoses = diagnose(&corrupt);
     let root = diagnoses.remove(0);
     assert_eq!((root.finding.code, root.cure), (Code::IndexDisagrees, None), "it has its checksum");
     assert!(!diagnoses.is_empty());
     for diagnosis in diagnoses {
         assert_eq!(diagnosis.finding.code, Code::FilterHides);
-        assert_eq!((diagnosis.causes, diagnosis.cure), (vec![DamageCause::Written], None));
+        assert_eq!((diagnosis.causes, diagnosis.cure), (vec![CorruptionCause::Written], None));
     }
 }
 
@@ -334,10 +338,10 @@ fn a_fixed_copy_is_written_beside_the_table() {
     let bytes = small(Compression::None);
     let vfs = SimVfs::new();
     let (table, copy) = (Path::new("/t.sst"), Path::new("/copy.sst"));
-    let mut damaged = bytes.clone();
-    damaged[100] ^= 4;
+    let mut corrupt = bytes.clone();
+    corrupt[100] ^= 4;
     let file = vfs.create(table).expect("a file");
-    file.write_at(&damaged, 0).expect("bytes");
+    file.write_at(&corrupt, 0).expect("bytes");
     file.sync().expect("synced");
     vfs.sync_dir(Path::new("/")).expect("synced");
 
@@ -351,7 +355,7 @@ fn a_fixed_copy_is_written_beside_the_table() {
         bytes
     };
     assert_eq!(content(&vfs, copy), bytes);
-    assert_eq!(content(&vfs, table), damaged);
+    assert_eq!(content(&vfs, table), corrupt);
 
     let crashed = vfs.crash(&beachdb::vfs::sim::CrashPlan::LOSE_ALL);
     assert_eq!(content(&crashed, copy), bytes, "it survives a crash");

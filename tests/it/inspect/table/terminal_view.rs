@@ -93,7 +93,7 @@ fn a_store_has_one_row_for_each_sstable_and_a_total() {
     let ran = pretty(&beach, "sand");
     assert_eq!(ran.out.matches(".sst").count(), names.len(), "{}", ran.out);
     assert_has(&ran.out, &["tombstones  first key", &format!("total: {} SSTable", names.len())]);
-    beach.damage(&names[0], |bytes| bytes[20] ^= 0x11);
+    beach.corruption(&names[0], |bytes| bytes[20] ^= 0x11);
     let ran = pretty(&beach, "sand");
     assert_eq!(ran.code, 3);
     assert_has(&ran.out, &["corruption BT005 at offset 0x0"]);
@@ -111,7 +111,7 @@ fn keyspaces_appear_by_name() {
 
 #[test]
 fn a_store_without_sstables_names_beach_flush() {
-    let beach = Beach::log_of(1);
+    let beach = Beach::wal_of(1);
     assert_has(&pretty(&beach, "sand").out, &["has no SSTables", "beach flush"]);
     let piped = run(&beach, "", &["sand"]);
     assert_eq!((piped.code, piped.out.as_str()), (0, ""));

@@ -3,21 +3,21 @@
 use crate::inspect::stores::{Beach, WAL};
 
 /// Returns the relative path of the store's WAL, to be passed to the tool.
-fn log(beach: &Beach) -> String {
+fn wal(beach: &Beach) -> String {
     format!("sand/{}", beach.names(".wal").remove(0))
 }
 
 /// A byte of a batch is overwritten, and the dump is filtered. Every filter shows the corruption
 /// and the requested records, and nothing else.
 #[test]
-fn a_filter_hides_records_and_never_damage() {
-    let beach = Beach::log_of(200);
-    let log = log(&beach);
-    let all = beach.run(WAL, &["--json", &log]);
+fn a_filter_hides_records_and_never_corruption() {
+    let beach = Beach::wal_of(200);
+    let wal = wal(&beach);
+    let all = beach.run(WAL, &["--json", &wal]);
     let at = all.of_kind("frame")[60]["offset"].as_u64().expect("an offset");
-    beach.damage(&beach.names(".wal")[0], |bytes| bytes[at as usize + 30] ^= 0x11);
+    beach.corruption(&beach.names(".wal")[0], |bytes| bytes[at as usize + 30] ^= 0x11);
 
-    let late = beach.run(WAL, &["--json", "--ops", "--from-seq", "150", &log]);
+    let late = beach.run(WAL, &["--json", "--ops", "--from-seq", "150", &wal]);
     assert_eq!(late.code, 3);
     late.assert_valid("wal");
     let seqnos: Vec<u64> =
@@ -28,18 +28,18 @@ fn a_filter_hides_records_and_never_damage() {
     assert_eq!((&summary["shown"], &summary["batches"]), (&51.into(), &199.into()));
 
     let keyed =
-        beach.run(WAL, &["--json", "--ops", "--enc", "hex", "--key", "6b65793030313030", &log]);
+        beach.run(WAL, &["--json", "--ops", "--enc", "hex", "--key", "6b65793030313030", &wal]);
     assert_eq!(keyed.code, 3);
     keyed.assert_valid("wal");
     let ops = keyed.of_kind("op");
     assert_eq!((ops.len(), &ops[0]["key"], &ops[0]["seqno"]), (1, &"key00100".into(), &101.into()));
     assert_eq!((keyed.of_kind("frame").len(), keyed.of_kind("hole").len()), (1, 1));
 
-    let nothing = beach.run(WAL, &["--key", "absent", &log]);
+    let nothing = beach.run(WAL, &["--key", "absent", &wal]);
     assert_eq!(nothing.code, 3);
     assert!(!nothing.out.contains(" batch ok"), "{}", nothing.out);
     assert!(nothing.out.contains("CORRUPT BW004"), "{}", nothing.out);
-    assert_eq!(beach.run(WAL, &["--enc", "hex", "--key", "xyz", &log]).code, 2);
+    assert_eq!(beach.run(WAL, &["--enc", "hex", "--key", "xyz", &wal]).code, 2);
 }
 
 /// With `--key`, the other operations of a matching batch are not listed.
@@ -56,14 +56,14 @@ fn a_key_filter_lists_only_the_matching_operations_of_a_batch() {
 /// The first record of the oldest WAL is lost. Its sequence number is derived from the manifest.
 #[test]
 fn a_lost_first_record_is_identified_from_the_manifest() {
-    let beach = Beach::log_of(9);
-    beach.damage(&beach.names(".wal")[0], |bytes| bytes[0xa0 + 30] ^= 0x11);
+    let beach = Beach::wal_of(9);
+    beach.corruption(&beach.names(".wal")[0], |bytes| bytes[0xa0 + 30] ^= 0x11);
     let ran = beach.run(WAL, &["--json", "sand"]);
     let hole = ran.of_kind("hole").remove(0);
     assert_eq!((&hole["seqno_before"], &hole["ops_missing"]), (&0.into(), &1.into()), "{hole}");
-    assert_eq!(beach.run(WAL, &["--json", &log(&beach)]).of_kind("hole"), [hole]);
+    assert_eq!(beach.run(WAL, &["--json", &wal(&beach)]).of_kind("hole"), [hole]);
 
-    std::fs::rename(beach.home().join(log(&beach)), beach.home().join("alone")).expect("a move");
+    std::fs::rename(beach.home().join(wal(&beach)), beach.home().join("alone")).expect("a move");
     let alone = beach.run(WAL, &["--json", "alone"]);
     let hole = alone.of_kind("hole").remove(0);
     assert_eq!((&hole["seqno_before"], &hole["seqno_after"]), (&().into(), &2.into()), "{hole}");
@@ -73,30 +73,30 @@ fn a_lost_first_record_is_identified_from_the_manifest() {
 /// byte.
 #[test]
 fn a_byte_is_explained() {
-    let beach = Beach::log_of(9);
-    let log = log(&beach);
-    let key = beach.run(WAL, &["at", &log, "0xc8"]);
+    let beach = Beach::wal_of(9);
+    let wal = wal(&beach);
+    let key = beach.run(WAL, &["at", &wal, "0xc8"]);
     assert_eq!(key.code, 0, "{}", key.err);
     assert_eq!(
         key.out,
         format!(
-            "{log}@0xc8: batch frame at 0xa0: key of #1 = \"key00000\" (field, 8 bytes from 0xc7)\n"
+            "{wal}@0xc8: batch frame at 0xa0: key of #1 = \"key00000\" (field, 8 bytes from 0xc7)\n"
         )
     );
-    let json = beach.run(WAL, &["at", &log, "200", "--json"]);
+    let json = beach.run(WAL, &["at", &wal, "200", "--json"]);
     json.assert_valid("at");
     assert_eq!(json.of_kind("region")[0]["name"], "key of #1");
 
-    let behind = beach.run(WAL, &["at", &log, "99999999", "--json"]);
+    let behind = beach.run(WAL, &["at", &wal, "99999999", "--json"]);
     assert_eq!(behind.code, 1);
     behind.assert_valid("at");
     assert!(behind.err.contains("bytes"), "{}", behind.err);
 
-    beach.damage(&beach.names(".wal")[0], |bytes| bytes[0xc8] ^= 0x11);
-    let damaged = beach.run(WAL, &["at", &log, "0xc8"]);
-    assert_eq!(damaged.code, 3);
-    assert!(damaged.out.contains("unexplained"), "{}", damaged.out);
-    assert_eq!(beach.run(WAL, &["at", &log, "here"]).code, 2);
+    beach.corruption(&beach.names(".wal")[0], |bytes| bytes[0xc8] ^= 0x11);
+    let corrupt = beach.run(WAL, &["at", &wal, "0xc8"]);
+    assert_eq!(corrupt.code, 3);
+    assert!(corrupt.out.contains("unexplained"), "{}", corrupt.out);
+    assert_eq!(beach.run(WAL, &["at", &wal, "here"]).code, 2);
     assert_eq!(beach.run(WAL, &["at", "sand/CURRENT", "0"]).code, 5);
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use beachdb::inspect::follow::Follower;
 use beachdb::inspect::frames::FileExpectation;
-use beachdb::inspect::wal::LogItem;
+use beachdb::inspect::wal::WalItem;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, Vfs};
 use beachdb::{Db, Durability, Error, WriteBatch};
@@ -82,7 +82,7 @@ fn put_buffered(db: &Db, key: &str) {
 /// A writer writes, rotates its WAL with a flush, and continues. Each record is printed once, in
 /// order, and a signal stops the tool.
 #[test]
-fn a_live_log_is_followed_into_its_successor() {
+fn a_live_wal_is_followed_into_its_successor() {
     for signal in [Signal::INT, Signal::TERM] {
         let beach = Beach::new();
         let db = Db::open(beach.store()).expect("open");
@@ -106,7 +106,7 @@ fn a_live_log_is_followed_into_its_successor() {
 /// A writer dies before it has synced. Recovery writes those records again into a new WAL. The
 /// duplicates are not corruption, and are not shown.
 #[test]
-fn records_that_recovery_writes_again_are_no_damage() {
+fn records_that_recovery_writes_again_are_no_corruption() {
     let beach = Beach::new();
     let db = Db::open(beach.store()).expect("open");
     db.put("synced", "v").expect("put");
@@ -129,7 +129,7 @@ fn records_that_recovery_writes_again_are_no_damage() {
 /// region with frames after it is reported once.
 #[test]
 fn half_a_frame_is_waited_for() {
-    let beach = Beach::log_of(4);
+    let beach = Beach::wal_of(4);
     let name = beach.names(".wal").remove(0);
     let ran = beach.run(WAL, &["--json", &format!("sand/{name}")]);
     let frames: Vec<usize> = ran
@@ -146,7 +146,7 @@ fn half_a_frame_is_waited_for() {
         file.write_all_at(&whole[from..to], from as u64).expect("a write");
     };
 
-    beach.damage(&name, |bytes| bytes[frames[1]..].fill(0));
+    beach.corruption(&name, |bytes| bytes[frames[1]..].fill(0));
     let following =
         FollowProcess::spawn(&beach, &["--follow", "--physical", &format!("sand/{name}")]);
     following.read_until("#1,PUT");
@@ -182,7 +182,7 @@ fn the_terminal_view_prints_each_row_as_it_is_written() {
 /// reported if it is filled by the next poll. Otherwise it is a hole.
 #[test]
 fn a_region_that_is_still_being_written_is_no_hole() -> beachdb::Result<()> {
-    let beach = Beach::log_of(6);
+    let beach = Beach::wal_of(6);
     let path = beach.path(&beach.names(".wal").remove(0));
     let whole = std::fs::read(&path).expect("the log");
     let batches: Vec<usize> = (64..whole.len() - 8)
@@ -200,7 +200,7 @@ fn a_region_that_is_still_being_written_is_no_hole() -> beachdb::Result<()> {
     let mut poll = || -> beachdb::Result<(u64, u64)> {
         let mut holes = 0;
         follower.poll(&mut |item| {
-            holes += u64::from(matches!(item, LogItem::Hole(_)));
+            holes += u64::from(matches!(item, WalItem::Hole(_)));
             Ok::<(), Error>(())
         })?;
         Ok((follower.totals().batches, holes))
@@ -218,7 +218,7 @@ fn a_region_that_is_still_being_written_is_no_hole() -> beachdb::Result<()> {
 
 /// A WAL that has a successor cannot grow, so the tool prints a summary and exits.
 #[test]
-fn a_finished_log_ends_the_output() {
+fn a_finished_wal_ends_the_output() {
     let beach = Beach::new();
     let db = Db::open(beach.store()).expect("open");
     put_buffered(&db, "a");
@@ -233,7 +233,7 @@ fn a_finished_log_ends_the_output() {
 /// The followed WAL is replaced by another store's, as when a backup is restored. The tool exits
 /// with status 4 instead of waiting.
 #[test]
-fn a_log_that_was_replaced_is_not_waited_for() {
+fn a_wal_that_was_replaced_is_not_waited_for() {
     for is_store in [true, false] {
         let beach = Beach::new();
         let db = Db::open(beach.store()).expect("open");

@@ -5,16 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use beachdb::Error;
 use beachdb::format::coding::{crc32, mix};
 use beachdb::format::frame::{self, BatchPayload, FrameKind};
 use beachdb::format::header::{FileKind, Header};
 use beachdb::inspect::frames::FileExpectation;
-use beachdb::inspect::wal::{LogTotals, read_log};
+use beachdb::inspect::wal::{WalTotals, read_wal};
 use beachdb::types::{FileId, FileNumber, SeqNo, StoreId};
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, File, Fill, Vfs};
-use beachdb::{Result, WriteBatch};
+use beachdb::{Error, Result, WriteBatch};
 
 const ID: FileId = FileId(0x0123_4567_89ab_cdef);
 const SIZE: usize = 16 << 20;
@@ -65,13 +64,13 @@ impl File for CountingFile {
 }
 
 /// Reads a WAL, and asserts that the bytes read stay within a small multiple of its size.
-fn read(bytes: &[u8], what: &str) -> Result<LogTotals> {
+fn read(bytes: &[u8], what: &str) -> Result<WalTotals> {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("000002.wal");
     std::fs::write(&path, bytes).expect("the log");
     let file = CountingFile { file: OsVfs.open(&path, Access::Read)?, bytes: AtomicU64::new(0) };
     let began = Instant::now();
-    let totals = read_log(&file, &FileExpectation::default(), &mut |_| Ok::<(), Error>(()))?;
+    let totals = read_wal(&file, &FileExpectation::default(), &mut |_| Ok::<(), Error>(()))?;
     let took = began.elapsed();
     assert!(took < Duration::from_secs(30), "{what}: {took:?}");
     let (size, read) = (bytes.len() as u64, file.bytes.into_inner());
@@ -121,7 +120,7 @@ fn reading_a_crafted_wal_takes_linear_time() -> Result<()> {
         }
     }
     let totals = read(&turns, "turns")?;
-    assert!(totals.torn + totals.damaged > 100_000, "{totals:?}");
+    assert!(totals.torn + totals.corrupt > 100_000, "{totals:?}");
     assert_eq!(totals.batches, seqno.div_ceil(2));
 
     // Each forged header is valid for another file id, and claims a payload up to the end of the

@@ -37,9 +37,9 @@ fn bytes_of(regions: &[Region], purpose: Purpose) -> u64 {
 #[test]
 fn every_byte_of_an_intact_file_is_explained() -> Result<()> {
     let beach = Beach::busy();
-    let logs = beach.names(".wal");
+    let wals = beach.names(".wal");
     let manifests = beach.names("MANIFEST-");
-    let kinds = [(logs, FileKind::Wal), (manifests, FileKind::Manifest)];
+    let kinds = [(wals, FileKind::Wal), (manifests, FileKind::Manifest)];
     for (names, kind) in kinds {
         assert!(!names.is_empty());
         for name in names {
@@ -56,22 +56,22 @@ fn every_byte_of_an_intact_file_is_explained() -> Result<()> {
 /// Overwrites each byte of a small WAL in turn. The regions still have no gaps. The byte is in a
 /// small unexplained or torn region, and the rest of the file stays explained.
 #[test]
-fn every_damaged_byte_leaves_the_rest_explained() -> Result<()> {
-    let beach = Beach::log_of(6);
-    let log = beach.names(".wal").remove(0);
-    let sound = regions(&beach.path(&log), FileKind::Wal)?;
+fn every_corrupt_byte_leaves_the_rest_explained() -> Result<()> {
+    let beach = Beach::wal_of(6);
+    let wal = beach.names(".wal").remove(0);
+    let sound = regions(&beach.path(&wal), FileKind::Wal)?;
     let used = sound.iter().filter(|region| region.part != "unused");
     let end = used.map(|region| region.offset + region.size).max().expect("frames");
     for at in (0..end).step_by(by_tier(13, 1)) {
-        beach.damage(&log, |bytes| bytes[at as usize] ^= 0x11);
-        let damaged = regions(&beach.path(&log), FileKind::Wal)?;
-        let lost = bytes_of(&damaged, Purpose::Unexplained) + bytes_of(&damaged, Purpose::Torn);
+        beach.corruption(&wal, |bytes| bytes[at as usize] ^= 0x11);
+        let corrupt = regions(&beach.path(&wal), FileKind::Wal)?;
+        let lost = bytes_of(&corrupt, Purpose::Unexplained) + bytes_of(&corrupt, Purpose::Torn);
         assert!(lost > 0 && lost <= 64, "byte {at:#x}: {lost} bytes");
-        let file = OsVfs.open(&beach.path(&log), Access::Read)?;
+        let file = OsVfs.open(&beach.path(&wal), Access::Read)?;
         let there = frames::region_at(&*file, FileKind::Wal, &FileExpectation::default(), at)?;
         let there = there.unwrap_or_else(|| panic!("byte {at:#x} is nowhere"));
         assert!(there.purpose >= Purpose::Torn, "byte {at:#x}: {there:?}");
-        beach.damage(&log, |bytes| bytes[at as usize] ^= 0x11);
+        beach.corruption(&wal, |bytes| bytes[at as usize] ^= 0x11);
     }
     Ok(())
 }
@@ -79,7 +79,7 @@ fn every_damaged_byte_leaves_the_rest_explained() -> Result<()> {
 /// `region_at` finds every region by its first and last byte, and a value's region has its content.
 #[test]
 fn a_region_is_found_by_its_offset() -> Result<()> {
-    let beach = Beach::log_of(3);
+    let beach = Beach::wal_of(3);
     let path = beach.path(&beach.names(".wal").remove(0));
     let all = regions(&path, FileKind::Wal)?;
     let file = OsVfs.open(&path, Access::Read)?;

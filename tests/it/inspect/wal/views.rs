@@ -56,8 +56,8 @@ fn a_bracket_joins_a_batch_and_empty_columns_are_left_out() {
 
 #[test]
 fn corruption_appears_between_the_rows_around_it() {
-    let beach = Beach::log_of(9);
-    beach.damage(&beach.names(".wal")[0], |bytes| {
+    let beach = Beach::wal_of(9);
+    beach.corruption(&beach.names(".wal")[0], |bytes| {
         let at = bytes.windows(8).position(|it| it == b"key00004").expect("the key");
         bytes[at] ^= 0x11;
     });
@@ -92,7 +92,7 @@ fn a_flushed_store_says_that_its_live_wals_are_empty_and_names_old() {
 
 #[test]
 fn the_db_option_and_the_environment_variable_name_the_store() {
-    let beach = Beach::log_of(2);
+    let beach = Beach::wal_of(2);
     let expected = beach.run(WAL, &["sand"]).out;
     assert_eq!(beach.run(WAL, &["--db", "sand"]).out, expected);
     let run = |variable: &str, words: &[&str]| {

@@ -21,7 +21,7 @@ pub(super) enum Work {
     /// Jobs gather for half of the life, and are then all deleted. Afterwards, the queue stays short.
     DrainedQueue,
     /// A range delete removes the old entries in each round.
-    TrimmedLog,
+    TrimmedWal,
     /// Four series grow, and their values have a TTL.
     Series,
     /// New keys with a TTL arrive in random order.
@@ -35,7 +35,7 @@ const ALL_WORK: [Work; 8] = [
     Work::Inserts,
     Work::SteadyQueue,
     Work::DrainedQueue,
-    Work::TrimmedLog,
+    Work::TrimmedWal,
     Work::Series,
     Work::Sessions,
     Work::Orders,
@@ -186,7 +186,7 @@ impl<'a> Writer<'a> {
                 Work::DrainedQueue if round >= life.round_count / 2 => {
                     self.delete_each(work.prefix()..work.key(round * count));
                 }
-                Work::TrimmedLog => self.delete_range(work.prefix()..work.key(first_kept)),
+                Work::TrimmedWal => self.delete_range(work.prefix()..work.key(first_kept)),
                 _ => {}
             }
         }
@@ -203,7 +203,7 @@ impl<'a> Writer<'a> {
             }
             Work::Inserts => self.put(work.key(scattered), size, None),
             Work::Sessions => self.put(work.key(scattered), size, Some(expires_ms)),
-            Work::SteadyQueue | Work::DrainedQueue | Work::TrimmedLog => {
+            Work::SteadyQueue | Work::DrainedQueue | Work::TrimmedWal => {
                 self.put(work.key(number), size, None);
             }
             Work::Series => {

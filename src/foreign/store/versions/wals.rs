@@ -18,7 +18,7 @@ use crate::types::SeqNo;
 
 /// The content of a store's WALs.
 #[derive(Debug)]
-pub(in crate::foreign::store) struct SortedLogs {
+pub(in crate::foreign::store) struct SortedWals {
     versions: Arc<SortedVersions>,
     deletions: Vec<LoggedDeletion>,
     notes: ForeignNotes,
@@ -32,15 +32,15 @@ struct LoggedDeletion {
     /// Whether the deletion covers exactly `range`. Otherwise that is the whole column family.
     is_exact: bool,
     /// The index of the WAL.
-    log: usize,
+    wal: usize,
 }
 
 impl ForeignStore {
     /// Reads the live WALs now, so that several queries need not read them again. Those queries must
     /// ask only for the stored keys that `is_wanted` accepts.
-    pub(crate) fn read_logs_once(&mut self, is_wanted: impl Fn(&[u8]) -> bool) -> Result<()> {
+    pub(crate) fn read_wals_once(&mut self, is_wanted: impl Fn(&[u8]) -> bool) -> Result<()> {
         let query = VersionQuery { values: true, ..VersionQuery::default() };
-        self.sorted_logs = Some(Arc::new(SortedLogs::read(self, &query, &is_wanted)?));
+        self.sorted_wals = Some(Arc::new(SortedWals::read(self, &query, &is_wanted)?));
         Ok(())
     }
 }
@@ -48,36 +48,36 @@ impl ForeignStore {
 impl ScanContext {
     /// Registers the findings and the range deletions of the WALs, and returns their versions. It must
     /// be called before any SSTable is read.
-    pub(super) fn open_logs(&mut self) -> Result<SortedCursor> {
+    pub(super) fn open_wals(&mut self) -> Result<SortedCursor> {
         let ScanContext { store, query, deletions, notes } = self;
-        let logs = match store.sorted_logs.as_deref() {
-            Some(logs) if !query.dead_files => logs,
-            _ => &SortedLogs::read(store, query, &|key| query.range.contains(key))?,
+        let wals = match store.sorted_wals.as_deref() {
+            Some(wals) if !query.dead_files => wals,
+            _ => &SortedWals::read(store, query, &|key| query.range.contains(key))?,
         };
-        notes.findings.extend_from_slice(&logs.notes.findings);
-        notes.overhead.clone_from(&logs.notes.overhead);
+        notes.findings.extend_from_slice(&wals.notes.findings);
+        notes.overhead.clone_from(&wals.notes.overhead);
 
         let mut unapplied_counts = BTreeMap::new();
-        for deletion in logs.deletions.iter().filter(|it| overlaps(&it.range, &query.range)) {
+        for deletion in wals.deletions.iter().filter(|it| overlaps(&it.range, &query.range)) {
             if deletion.is_exact {
                 deletions.add(deletion.range.clone(), deletion.seqno);
             } else {
-                *unapplied_counts.entry(deletion.log).or_default() += 1;
+                *unapplied_counts.entry(deletion.wal).or_default() += 1;
             }
         }
-        for (log, count) in unapplied_counts {
-            notes.findings.push(unapplied_deletions_finding(store.logs[log].file.path(), count));
+        for (wal, count) in unapplied_counts {
+            notes.findings.push(unapplied_deletions_finding(store.wals[wal].file.path(), count));
         }
-        SortedCursor::new(Arc::clone(&logs.versions), query.range.clone())
+        SortedCursor::new(Arc::clone(&wals.versions), query.range.clone())
     }
 }
 
-impl SortedLogs {
+impl SortedWals {
     fn read(
         store: &ForeignStore,
         query: &VersionQuery,
         is_wanted: &dyn Fn(&[u8]) -> bool,
-    ) -> Result<SortedLogs> {
+    ) -> Result<SortedWals> {
         // The engine stops replaying a WAL at the first corruption. The `find` tool, which sets
         // `dead_files`, does the same, so it ignores range deletions that follow corruption.
         let still_deletes = |dead: DeadReason| {
@@ -90,7 +90,7 @@ impl SortedLogs {
         let mut sorting = Ok(());
         store.replay(query.dead_files, &mut notes, &mut |op, at, dead| {
             let mut buffers = Default::default();
-            let op = store.with_current_timestamps(op, at.log, &mut buffers);
+            let op = store.with_current_timestamps(op, at.wal, &mut buffers);
             let shape = store.key_format(op.family);
             let seqno = op.trailer.seqno();
             if op.kind == ForeignKind::RangeDeletion {
@@ -98,7 +98,7 @@ impl SortedLogs {
                 let is_exact = deleted.is_some();
                 let range = deleted.unwrap_or_else(|| shape.all());
                 if dead.is_none_or(still_deletes) && overlaps(&range, &query.range) {
-                    deletions.push(LoggedDeletion { range, seqno, is_exact, log: at.log });
+                    deletions.push(LoggedDeletion { range, seqno, is_exact, wal: at.wal });
                 }
                 return;
             }
@@ -111,7 +111,7 @@ impl SortedLogs {
                 return;
             }
 
-            let file = store.tables.len() + at.log;
+            let file = store.tables.len() + at.wal;
             let age = VersionAge { time, seqno, file, offset: at.offset, position: at.position };
             let meta = VersionMeta {
                 kind: op.kind,
@@ -124,6 +124,6 @@ impl SortedLogs {
             sorting = sorter.add((key, Reverse(age)), meta, needed_value(query, op.kind, op.value));
         })?;
         sorting?;
-        Ok(SortedLogs { versions: Arc::new(sorter.finish()), deletions, notes })
+        Ok(SortedWals { versions: Arc::new(sorter.finish()), deletions, notes })
     }
 }

@@ -23,17 +23,17 @@ pub(super) const PLAIN: FragmentLayout = (1, 7);
 pub(super) const NUMBERED: FragmentLayout = (5, 11);
 pub(super) const SYNCED: FragmentLayout = (9, 19);
 
-fn fragment((kind, header): FragmentLayout, log: u32, data: &[u8]) -> Vec<u8> {
-    let head = [&[kind][..], &log.to_le_bytes(), &[0; 8]].concat();
+fn fragment((kind, header): FragmentLayout, wal: u32, data: &[u8]) -> Vec<u8> {
+    let head = [&[kind][..], &wal.to_le_bytes(), &[0; 8]].concat();
     let summed = [&head[..header - 6], data].concat();
     let sum = masked(crc32c::crc32c(&summed)).to_le_bytes();
     [&sum[..], &(data.len() as u16).to_le_bytes(), &summed].concat()
 }
 
 /// Encodes the records as a log file in the block format of those engines.
-pub(super) fn encode_log(
+pub(super) fn encode_wal(
     (whole, header): FragmentLayout,
-    log: u32,
+    wal: u32,
     records: &[Vec<u8>],
 ) -> Vec<u8> {
     let mut file = Vec::new();
@@ -47,7 +47,7 @@ pub(super) fn encode_log(
             (data, rest) =
                 rest.split_at(rest.len().min(BLOCK_SIZE - file.len() % BLOCK_SIZE - header));
             let kind = [[2, 3], [1, 0]][usize::from(is_first)][usize::from(rest.is_empty())];
-            file.extend(fragment((whole + kind, header), log, data));
+            file.extend(fragment((whole + kind, header), wal, data));
             is_first = false;
         }
     }
@@ -72,7 +72,7 @@ pub(super) fn batch(first: u64, count: u32, items: &str) -> Vec<u8> {
 }
 
 pub(super) fn manifest(edits: &[&str]) -> Vec<u8> {
-    encode_log(PLAIN, 0, &edits.iter().copied().map(encoded).collect::<Vec<_>>())
+    encode_wal(PLAIN, 0, &edits.iter().copied().map(encoded).collect::<Vec<_>>())
 }
 
 /// Parses `bytes` as WAL number 9, and returns its records and the classes of its holes.
@@ -81,8 +81,8 @@ fn read(bytes: &[u8]) -> (Vec<Vec<u8>>, Vec<HoleClass>) {
     vfs.install(path, bytes).expect("a file");
     let file = vfs.open(path, Access::Read).expect("a file");
     let (mut records, mut holes) = (Vec::new(), Vec::new());
-    let log = RecordFile { dialect: Dialect::RocksDb, is_log: true, number: Some(9) };
-    let walked = log.walk::<beachdb::Error>(&*file, bytes.len() as u64, &mut |part| {
+    let wal = RecordFile { dialect: Dialect::RocksDb, is_wal: true, number: Some(9) };
+    let walked = wal.walk::<beachdb::Error>(&*file, bytes.len() as u64, &mut |part| {
         match part {
             ForeignPart::Record(record) => records.push(record.bytes.to_vec()),
             ForeignPart::Hole(hole) => holes.push(hole.class),
@@ -129,7 +129,7 @@ fn filled(sizes: &[usize]) -> Vec<Vec<u8>> {
 fn every_flipped_bit_is_restored_and_no_truncation_is_corruption() {
     let records = filled(&[3, 0, 20]);
     for layout in [PLAIN, NUMBERED, SYNCED] {
-        let sound = encode_log(layout, 9, &records);
+        let sound = encode_wal(layout, 9, &records);
         for at in 0..sound.len() {
             for bit in 0..8 {
                 let mut bytes = sound.clone();
@@ -165,13 +165,13 @@ fn records_span_blocks_and_one_corrupt_fragment_loses_its_record() {
         for left in 0..22 {
             let records = filled(&[BLOCK_SIZE - layout.1 - left, 70_000, 5]);
             assert_eq!(
-                read(&encode_log(layout, 9, &records)),
+                read(&encode_wal(layout, 9, &records)),
                 (records, vec![]),
                 "{layout:?} {left}"
             );
         }
         let records = filled(&[5, 70_000, 5]);
-        let mut bytes = encode_log(layout, 9, &records);
+        let mut bytes = encode_wal(layout, 9, &records);
         bytes[40_000] ^= 8;
         assert_eq!(read(&bytes), (records.clone(), vec![HoleClass::FlippedBit]));
         bytes[66_000] ^= 3;
@@ -186,8 +186,8 @@ fn records_span_blocks_and_one_corrupt_fragment_loses_its_record() {
 #[test]
 fn a_recycled_wal_ends_where_the_older_records_begin() {
     let (records, older) =
-        (filled(&[30, 7, 30]), encode_log(NUMBERED, 4, &vec![vec![7; 19]; 1200]));
-    let own = encode_log(NUMBERED, 9, &records);
+        (filled(&[30, 7, 30]), encode_wal(NUMBERED, 4, &vec![vec![7; 19]; 1200]));
+    let own = encode_wal(NUMBERED, 9, &records);
     let over = |own: &[u8]| [own, &older[own.len()..]].concat();
     for end in 11..own.len() {
         let (left, holes) = read(&over(&own[..end]));
@@ -211,7 +211,7 @@ fn a_recycled_wal_ends_where_the_older_records_begin() {
 /// The expected counts come from the engines' own tools.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn the_logs_of_the_fixtures_are_dumped() {
+fn the_wals_of_the_fixtures_are_dumped() {
     for (name, line, parts) in [
         ("small", "db", &["WAL 10 of LevelDB, 607 bytes"][..]),
         (
@@ -288,15 +288,15 @@ fn corruption_in_a_wal_is_reported_with_its_offset() {
 /// the sequence numbers of the operations that follow.
 #[test]
 fn every_item_of_a_batch_is_shown() {
-    let mut log = fragment((10, 7), 0, b"\x03\0\0\0\x02\0");
-    log.extend(fragment((130, 7), 0, &[4u64, 99, 7].map(u64::to_le_bytes).concat()));
-    log.extend(fragment((200, 7), 0, b"later"));
+    let mut wal = fragment((10, 7), 0, b"\x03\0\0\0\x02\0");
+    wal.extend(fragment((130, 7), 0, &[4u64, 99, 7].map(u64::to_le_bytes).concat()));
+    wal.extend(fragment((200, 7), 0, b"later"));
     let records = [
         batch(1, 8, "4 1 a 5 1 a v 6 2 a v 8 1 a 14 1 a b 16 1 a v 23 1 a v 25 3 att v 3 hello"),
         batch(9, 4, "13 9 1 p v 7 q 10 tx 1 r v 21 at tx 0 s"),
         batch(13, 1, "12 other 11 earlier 0 t"),
     ];
-    log.extend(encode_log(PLAIN, 0, &records));
+    wal.extend(encode_wal(PLAIN, 0, &records));
 
     let listed = r#"    [family 1] "a"#.to_owned() + "\"#1,DEL\n";
     let parts = [
@@ -314,10 +314,10 @@ fn every_item_of_a_batch_is_shown() {
         "2 bytes in family 3",
         "follows log 4, which has 99 bytes and ends with seqno 7",
     ];
-    assert_output(run_dump_on_bytes("beach-walDump", "--ops", &log), 0, &parts);
-    assert_output(run_dump_on_bytes("beach-walDump", "--ops --key a", &log), 0, &["\"att\"#8"]);
+    assert_output(run_dump_on_bytes("beach-walDump", "--ops", &wal), 0, &parts);
+    assert_output(run_dump_on_bytes("beach-walDump", "--ops --key a", &wal), 0, &["\"att\"#8"]);
 
-    let pebble = encode_log(SYNCED, 9, &[batch(1, 1, "23 a size 3 note"), batch(2, 2, "0 a")]);
+    let pebble = encode_wal(SYNCED, 9, &[batch(1, 1, "23 a size 3 note"), batch(2, 2, "0 a")]);
     assert_output(
         run_dump_on_bytes("beach-walDump", "--ops", &pebble),
         3,
@@ -337,7 +337,7 @@ fn the_terminal_view_shows_merges_column_families_and_transactions() {
     let parts = ["(WAL of RocksDB)", "1277 merge default m00001", "up to k00210", " blobs "];
     assert_output(shown(&store, "--pretty db"), 0, &parts);
     let records = [batch(1, 2, "9 1 p v 0 q 10 tx"), batch(1, 0, "11 tx")];
-    fs::write(store.path("../it"), encode_log(PLAIN, 0, &records)).expect("a file");
+    fs::write(store.path("../it"), encode_wal(PLAIN, 0, &records)).expect("a file");
     let rows = "┌ begin │ put p v prepared │ del q prepared └ prepare tx \
         ─ commit tx as seqno 1 to 2 2 operations in 2 batches, no corruption.";
     assert_output(shown(&store, "--pretty it"), 0, &[rows]);
@@ -436,7 +436,7 @@ fn a_hundred_thousand_edits_leave_a_small_version() {
             n - 1
         ))
     };
-    let bytes = encode_log(PLAIN, 0, &(1..=100_000).map(edit).collect::<Vec<_>>());
+    let bytes = encode_wal(PLAIN, 0, &(1..=100_000).map(edit).collect::<Vec<_>>());
     let (status, said) = run_dump_on_bytes("beach-manifest", "lsm", &bytes);
     assert!(
         status == 0 && said.lines().count() == 7 && said.contains("after edit 100000,"),
@@ -446,28 +446,28 @@ fn a_hundred_thousand_edits_leave_a_small_version() {
 
 #[test]
 fn unsupported_records_and_commands_are_named_in_the_error() {
-    let log = |items| encode_log(NUMBERED, 9, &[batch(1, 1, "0 a"), batch(2, 1, items)]);
+    let wal = |items| encode_wal(NUMBERED, 9, &[batch(1, 1, "0 a"), batch(2, 1, items)]);
     let edit = |edit| manifest(&["1 order", edit]);
 
     for (tool, line, bytes, what) in [
-        ("beach-walDump", "", log("19 a b"), "a Pebble range key"),
-        ("beach-walDump", "", log("26 a"), "ingested"),
-        ("beach-walDump", "", log("99 a"), "an operation of type 99"),
+        ("beach-walDump", "", wal("19 a b"), "a Pebble range key"),
+        ("beach-walDump", "", wal("26 a"), "ingested"),
+        ("beach-walDump", "", wal("99 a"), "an operation of type 99"),
         ("beach-walDump", "", fragment((9, 7), 0, b"\x04\0\0\0"), "compression 4"),
         ("beach-walDump", "", fragment((14, 7), 0, b"new"), "a record of type 14"),
         ("beach-walDump", "", edit("2 4"), "run: beach-manifest it"),
         (
             "beach-walDump",
             "--since 5m",
-            log("0 b"),
+            wal("0 b"),
             "RocksDB or Pebble wrote it, and selecting by time",
         ),
-        ("beach-walDump", "--follow", log("0 b"), "following a WAL works only on"),
-        ("beach-walDump", "salvage --dry-run", log("0 b"), "salvage works only on"),
+        ("beach-walDump", "--follow", wal("0 b"), "following a WAL works only on"),
+        ("beach-walDump", "salvage --dry-run", wal("0 b"), "salvage works only on"),
         ("beach-manifest", "", edit("105 7 99"), "Pebble virtual SSTables"),
         ("beach-manifest", "", edit("103 0 5 99 a! b! 1 2 90 new 1"), "field 90"),
         ("beach-manifest", "", edit("500 1"), "tag 500"),
-        ("beach-manifest", "", log("0 b"), "run: beach-walDump it"),
+        ("beach-manifest", "", wal("0 b"), "run: beach-walDump it"),
         ("beach-manifest", "summarize", edit("2 4"), "every command except lsm"),
     ] {
         assert_output(run_dump_on_bytes(tool, line, &bytes), 5, &[what]);
@@ -477,7 +477,7 @@ fn unsupported_records_and_commands_are_named_in_the_error() {
 /// RocksDB would read the type 24 as a put, but only Pebble ends a WAL with that marker.
 #[test]
 fn an_excise_in_a_closed_wal_of_pebble_is_refused() {
-    let mut bytes = encode_log(NUMBERED, 11, &[batch(1000, 1, "24 user:0000 user:9999")]);
+    let mut bytes = encode_wal(NUMBERED, 11, &[batch(1000, 1, "24 user:0000 user:9999")]);
     bytes.extend([0, 0, 0, 0, 0, 0, 5, 12, 0, 0, 0]);
     assert_output(run_dump_on_bytes("beach-walDump", "", &bytes), 5, &["excised"]);
 }
@@ -489,12 +489,12 @@ fn two_wals_with_the_same_sequence_numbers_are_corruption() {
         for file in store.files().collect::<Vec<_>>() {
             fs::remove_file(file).expect("a file");
         }
-        let log = |seqno| encode_log(PLAIN, 0, &[batch(seqno, 1, "1 price low")]);
+        let wal = |seqno| encode_wal(PLAIN, 0, &[batch(seqno, 1, "1 price low")]);
         for (name, bytes) in [
             ("CURRENT", b"MANIFEST-000002\n".to_vec()),
             ("MANIFEST-000002", manifest(&["1 leveldb.BytewiseComparator 2 3 3 4 4 0"])),
-            ("000003.log", log(1)),
-            ("000007.log", log(second_seqno)),
+            ("000003.log", wal(1)),
+            ("000007.log", wal(second_seqno)),
         ] {
             fs::write(store.path(name), bytes).expect("a file");
         }

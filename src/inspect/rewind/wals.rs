@@ -13,21 +13,21 @@ use super::gaps::TreeHistory;
 use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::batch::Op;
-use crate::format::frame::LogRecord;
+use crate::format::frame::WalRecord;
 use crate::format::key::is_one_key;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
-use crate::inspect::inventory::{StoreLog, StoreTable, StoreView};
-use crate::inspect::log_history::{LogHistory, PastLog, retained_ingests};
+use crate::inspect::inventory::{StoreTable, StoreView, StoreWal};
 use crate::inspect::versions::Versions;
-use crate::inspect::wal::{LogItem, read_log};
+use crate::inspect::wal::{WalItem, read_wal};
+use crate::inspect::wal_history::{PastWal, WalHistory, retained_ingests};
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::Vfs;
 
 #[derive(Debug, Default)]
-pub(super) struct TrustedLogs {
+pub(super) struct TrustedWals {
     /// The range of operations that each WAL holds, oldest first.
     pub(super) runs: Vec<LoggedRun>,
     /// The ingested SSTables that overlap the queried keys, and are intact there.
@@ -40,34 +40,35 @@ pub(super) struct TrustedLogs {
     pub(super) last: SeqNo,
     /// The corruption in live WALs. Corruption in a retained WAL is not listed. Such a WAL is
     /// simply used up to the corrupt part.
-    pub(super) damage: Vec<Finding>,
+    pub(super) corruption: Vec<Finding>,
 }
 
 /// A WAL or an ingest that holds every operation from `first` to `last`.
 #[derive(Debug)]
 pub(super) struct LoggedRun {
     /// The WAL, or `None` for an ingest.
-    pub(super) log: Option<StoreLog>,
+    pub(super) wal: Option<StoreWal>,
     pub(super) first: SeqNo,
     pub(super) last: SeqNo,
 }
 
-impl TrustedLogs {
+impl TrustedWals {
     pub(super) fn read(
         vfs: &dyn Vfs,
         view: &StoreView,
-        log_history: &LogHistory,
+        wal_history: &WalHistory,
         tree_history: &TreeHistory,
         range: &KeyInterval,
-    ) -> Result<TrustedLogs> {
+    ) -> Result<TrustedWals> {
         let last = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
-        let mut logs = TrustedLogs { last, ..TrustedLogs::default() };
-        logs.damage.extend(view.findings.iter().filter(|it| it.code == Code::LogMissing).cloned());
-        for PastLog { log, seqnos, .. } in &log_history.logs {
+        let mut wals = TrustedWals { last, ..TrustedWals::default() };
+        wals.corruption
+            .extend(view.findings.iter().filter(|it| it.code == Code::WalMissing).cloned());
+        for PastWal { wal, seqnos, .. } in &wal_history.wals {
             let upto = seqnos.as_ref().map_or(SeqNo::ZERO, |seqnos| *seqnos.end());
-            if !log.is_live && log.number > tree_history.logs_forgotten {
-                logs.add(log, upto.min(last), range)?;
-            } else if log.is_live && !logs.add(log, upto, range)? {
+            if !wal.is_live && wal.number > tree_history.wals_forgotten {
+                wals.add(wal, upto.min(last), range)?;
+            } else if wal.is_live && !wals.add(wal, upto, range)? {
                 break;
             }
         }
@@ -78,11 +79,11 @@ impl TrustedLogs {
         let is_replaced = |meta: &TableMeta| files.get(&meta.number).is_some_and(|it| !it.is_live);
         for (seqno, tables) in &tree_history.ingests {
             if tables.iter().any(is_replaced) {
-                logs.add_ingest(*seqno, tables, &files, range)?;
+                wals.add_ingest(*seqno, tables, &files, range)?;
             }
         }
-        logs.runs.sort_by_key(|run| run.first);
-        Ok(logs)
+        wals.runs.sort_by_key(|run| run.first);
+        Ok(wals)
     }
 
     /// Adds the intact SSTables of an ingest. The ingest counts as logged if the range needs no other.
@@ -112,7 +113,7 @@ impl TrustedLogs {
         }
 
         if is_whole {
-            self.runs.push(LoggedRun { log: None, first: seqno, last: seqno });
+            self.runs.push(LoggedRun { wal: None, first: seqno, last: seqno });
         }
         Ok(())
     }
@@ -132,21 +133,21 @@ impl TrustedLogs {
 
     /// Adds a WAL's operations up to `upto` or to the first problem. Returns whether the WAL is
     /// complete, so that the next WAL's operations can be trusted too.
-    fn add(&mut self, log: &StoreLog, upto: SeqNo, range: &KeyInterval) -> Result<bool> {
+    fn add(&mut self, wal: &StoreWal, upto: SeqNo, range: &KeyInterval) -> Result<bool> {
         let mut run: Option<(SeqNo, SeqNo)> = None;
         let mut end = 0;
         let mut is_broken = false;
-        let read = read_log::<Error>(&*log.file, &log.expect, &mut |item| {
+        let read = read_wal::<Error>(&*wal.file, &wal.expect, &mut |item| {
             if let Some(finding) = item.finding() {
                 is_broken = true;
-                if log.is_live && finding.is_damage() {
-                    self.damage.push(finding.clone());
+                if wal.is_live && finding.is_corruption() {
+                    self.corruption.push(finding.clone());
                 }
             }
-            let LogItem::Frame(frame) = item else { return Ok(()) };
-            if let LogRecord::Batch(payload, _) = frame.content {
+            let WalItem::Frame(frame) = item else { return Ok(()) };
+            if let WalRecord::Batch(payload, _) = frame.content {
                 // A gap here means that an ingest happened after the manifest was read.
-                is_broken |= log.is_live && payload.first > self.last.plus(1);
+                is_broken |= wal.is_live && payload.first > self.last.plus(1);
             }
 
             // The key of the previous operation, if that was a range delete of one key.
@@ -173,8 +174,8 @@ impl TrustedLogs {
 
         let totals = match read {
             Err(Error::NotOurs { path, detail, .. }) => {
-                if log.is_live {
-                    self.damage.push(Finding::new(Code::LogHeader, path, detail));
+                if wal.is_live {
+                    self.corruption.push(Finding::new(Code::WalHeader, path, detail));
                 }
                 return Ok(false);
             }
@@ -183,12 +184,12 @@ impl TrustedLogs {
 
         if let Some((first, last)) = run {
             let expect =
-                FileExpectation { id: log.expect.id, end: Some(end), ..FileExpectation::default() };
-            let file = Arc::clone(&log.file);
-            let log = StoreLog { number: log.number, file, expect, is_live: true };
-            self.runs.push(LoggedRun { log: Some(log), first, last });
+                FileExpectation { id: wal.expect.id, end: Some(end), ..FileExpectation::default() };
+            let file = Arc::clone(&wal.file);
+            let wal = StoreWal { number: wal.number, file, expect, is_live: true };
+            self.runs.push(LoggedRun { wal: Some(wal), first, last });
         }
-        Ok(!is_broken && totals.ending(&log.expect).is_complete())
+        Ok(!is_broken && totals.ending(&wal.expect).is_complete())
     }
 }
 
@@ -196,7 +197,7 @@ impl TrustedLogs {
 fn is_intact(table: &StoreTable, range: &KeyInterval) -> Result<bool> {
     let mut versions = Versions::of_tables(vec![table.clone()], range.clone())?;
     while versions.next()?.is_some() {}
-    Ok(!versions.take_findings().iter().any(Finding::is_damage))
+    Ok(!versions.take_findings().iter().any(Finding::is_corruption))
 }
 
 /// Whether a range tombstone covers a key of the range.

@@ -19,9 +19,9 @@ use crate::format::key::Trailer;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::inventory::StoreLog;
+use crate::inspect::inventory::StoreWal;
 use crate::inspect::live_files::name_of;
-use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
+use crate::inspect::wal::{WalItem, WalRecord, WalTotals, read_wal};
 use crate::record::{ScanItem, Scanner};
 use crate::types::{FileId, SeqNo, ValueKind};
 use crate::vfs::File;
@@ -36,8 +36,8 @@ const PASSES_MAX: u64 = 12;
 const OP_SIZE: u64 = 160;
 
 #[derive(Debug)]
-pub(super) struct Logs {
-    logs: Vec<StoreLog>,
+pub(super) struct Wals {
+    wals: Vec<StoreWal>,
     range: KeyInterval,
     with_values: bool,
     /// Operations up to this sequence number are in SSTables, so recovery skips them.
@@ -52,7 +52,7 @@ pub(super) struct Logs {
 pub(super) struct OpKey {
     pub(super) user: Vec<u8>,
     trailer: Reverse<Trailer>,
-    pub(super) log: usize,
+    pub(super) wal: usize,
     pub(super) offset: u64,
     pub(super) op: u64,
 }
@@ -73,21 +73,21 @@ pub(super) struct OpData {
     pub(super) value: Vec<u8>,
 }
 
-impl Logs {
+impl Wals {
     pub(super) fn new(
-        logs: Vec<StoreLog>,
+        wals: Vec<StoreWal>,
         range: KeyInterval,
         with_values: bool,
         in_tables: SeqNo,
         budget: u64,
-    ) -> Logs {
-        Logs { logs, range, with_values, in_tables, window: SortWindow::new(budget), offered: 0 }
+    ) -> Wals {
+        Wals { wals, range, with_values, in_tables, window: SortWindow::new(budget), offered: 0 }
     }
 
     /// Adds the WALs in `more` that are not included yet. Must be called before the first read.
-    pub(super) fn add(&mut self, mut more: Vec<StoreLog>) {
-        more.retain(|log| self.logs.iter().all(|known| known.number != log.number));
-        self.logs.append(&mut more);
+    pub(super) fn add(&mut self, mut more: Vec<StoreWal>) {
+        more.retain(|wal| self.wals.iter().all(|known| known.number != wal.number));
+        self.wals.append(&mut more);
     }
 
     /// Moves to the next operation, if there is one.
@@ -103,8 +103,8 @@ impl Logs {
         self.current().map(|(key, _)| (key.user.as_slice(), key.trailer()))
     }
 
-    pub(super) fn log(&self, log: usize) -> Option<&StoreLog> {
-        self.logs.get(log)
+    pub(super) fn wal(&self, wal: usize) -> Option<&StoreWal> {
+        self.wals.get(wal)
     }
 
     /// Reads all WALs once, and fills the sort window with the next operations in key order.
@@ -112,19 +112,19 @@ impl Logs {
         // If recovery would stop in one WAL, it would ignore all later WALs. `later_dead` then
         // holds the reason why no read sees their operations.
         let mut later_dead = None;
-        let logs = std::mem::take(&mut self.logs);
-        for (log, source) in logs.iter().enumerate() {
+        let wals = std::mem::take(&mut self.wals);
+        for (wal, source) in wals.iter().enumerate() {
             let dead = match name_of(source.file.path()) {
                 _ if source.is_live => later_dead,
-                FileName::OldLog(_) => Some(DeadReason::OldLog),
-                _ => Some(DeadReason::DroppedLog),
+                FileName::OldWal(_) => Some(DeadReason::OldWal),
+                _ => Some(DeadReason::DroppedWal),
             };
-            let ends_with = self.read_one(log, source, dead, search)?;
+            let ends_with = self.read_one(wal, source, dead, search)?;
             if source.is_live {
                 later_dead = ends_with;
             }
         }
-        self.logs = logs;
+        self.wals = wals;
         self.window.raise_budget(std::mem::take(&mut self.offered) / PASSES_MAX);
         Ok(())
     }
@@ -133,49 +133,49 @@ impl Logs {
     /// Returns the same kind of reason for the later WALs, if recovery would ignore them.
     fn read_one(
         &mut self,
-        log: usize,
-        source: &StoreLog,
+        wal: usize,
+        source: &StoreWal,
         mut dead: Option<DeadReason>,
         search: &mut VersionSearch,
     ) -> Result<Option<DeadReason>> {
-        let StoreLog { file, expect, .. } = source;
+        let StoreWal { file, expect, .. } = source;
         let mut id = None;
         let mut unused_offset = 0;
         let mut unused_size = 0;
         let mut findings = Vec::new();
         let bytes = &mut search.overhead;
 
-        let read = read_log::<Error>(&**file, expect, &mut |item| {
+        let read = read_wal::<Error>(&**file, expect, &mut |item| {
             findings.extend(item.finding().cloned());
             match item {
-                LogItem::Header(header) => {
+                WalItem::Header(header) => {
                     id = header.id;
                     let is_lost = header.header.is_none();
-                    let what = if is_lost { ByteUse::Damaged } else { ByteUse::LogOverhead };
+                    let what = if is_lost { ByteUse::Corrupt } else { ByteUse::WalOverhead };
                     bytes.add(what, header.size.min(HEADER_SIZE as u64), 0);
                 }
-                LogItem::Hole(hole) => {
-                    let (what, why) = if hole.is_damage() {
-                        (ByteUse::Damaged, DeadReason::BehindDamage)
+                WalItem::Hole(hole) => {
+                    let (what, why) = if hole.is_corruption() {
+                        (ByteUse::Corrupt, DeadReason::BehindCorruption)
                     } else {
-                        (ByteUse::LogDead, DeadReason::BehindTail)
+                        (ByteUse::WalDead, DeadReason::BehindTail)
                     };
                     bytes.add(what, hole.size, 0);
                     dead.get_or_insert(why);
                 }
-                LogItem::Unused { offset, size } => {
+                WalItem::Unused { offset, size } => {
                     unused_offset = offset;
                     unused_size += size;
                 }
-                LogItem::Frame(frame) => {
-                    if frame.damage().is_some() || matches!(frame.content, LogRecord::Gap(_)) {
-                        dead.get_or_insert(DeadReason::BehindDamage);
+                WalItem::Frame(frame) => {
+                    if frame.corruption().is_some() || matches!(frame.content, WalRecord::Gap(_)) {
+                        dead.get_or_insert(DeadReason::BehindCorruption);
                     }
-                    let records = self.ops(&frame.content, frame.offset, frame.size, log, dead);
+                    let records = self.ops(&frame.content, frame.offset, frame.size, wal, dead);
                     for tombstone in range_tombstones(&frame.content) {
                         let ranges = match dead {
                             None if tombstone.seqno > self.in_tables => &mut search.ranges,
-                            Some(DeadReason::OldLog) => &mut search.old_ranges,
+                            Some(DeadReason::OldWal) => &mut search.old_ranges,
                             _ => continue,
                         };
                         super::delete_range(ranges, &tombstone);
@@ -184,8 +184,8 @@ impl Logs {
                         }
                     }
                     match frame.content {
-                        LogRecord::Nonsense => bytes.add(ByteUse::Damaged, frame.size, 0),
-                        _ => bytes.add(ByteUse::LogOverhead, frame.size - records, 0),
+                        WalRecord::Nonsense => bytes.add(ByteUse::Corrupt, frame.size, 0),
+                        _ => bytes.add(ByteUse::WalOverhead, frame.size - records, 0),
                     }
                 }
             }
@@ -195,11 +195,11 @@ impl Logs {
         let totals = match read {
             Err(Error::NotOurs { detail, .. }) => {
                 let size = file.size()?;
-                bytes.add(ByteUse::Damaged, size, 0);
-                let found = Finding::new(Code::LogHeader, file.path(), detail);
+                bytes.add(ByteUse::Corrupt, size, 0);
+                let found = Finding::new(Code::WalHeader, file.path(), detail);
                 findings.push(found.at(0, size.min(HEADER_SIZE as u64)));
-                dead.get_or_insert(DeadReason::BehindDamage);
-                LogTotals::default()
+                dead.get_or_insert(DeadReason::BehindCorruption);
+                WalTotals::default()
             }
             read => read?,
         };
@@ -213,12 +213,12 @@ impl Logs {
         if let Some(id) = id
             && expect.end == Some(unused_offset)
         {
-            let dead = if source.is_live { DeadReason::BehindEnd } else { DeadReason::DroppedLog };
-            let discarded = self.after_end(&**file, id, unused_offset, log, dead)?;
-            bytes.add(ByteUse::LogDead, discarded, 0);
+            let dead = if source.is_live { DeadReason::BehindEnd } else { DeadReason::DroppedWal };
+            let discarded = self.after_end(&**file, id, unused_offset, wal, dead)?;
+            bytes.add(ByteUse::WalDead, discarded, 0);
             unused_size = unused_size.saturating_sub(discarded);
         }
-        bytes.add(ByteUse::LogUnused, unused_size, 0);
+        bytes.add(ByteUse::WalUnused, unused_size, 0);
         search.add_findings(findings, source.is_live);
         Ok(later_dead)
     }
@@ -230,7 +230,7 @@ impl Logs {
         file: &dyn File,
         id: FileId,
         offset: u64,
-        log: usize,
+        wal: usize,
         dead: DeadReason,
     ) -> Result<u64> {
         let mut discarded = 0;
@@ -242,7 +242,7 @@ impl Logs {
                     if kind == FrameKind::Batch
                         && let Ok(payload) = BatchPayload::decode(payload)
                     {
-                        self.ops(&LogRecord::Batch(payload, 0), offset, size, log, Some(dead));
+                        self.ops(&WalRecord::Batch(payload, 0), offset, size, wal, Some(dead));
                     }
                 }
                 ScanItem::Bad { offset, data_end, .. } => {
@@ -258,10 +258,10 @@ impl Logs {
     /// values. `offset` and `frame_size` locate the record's frame.
     fn ops(
         &mut self,
-        record: &LogRecord<'_>,
+        record: &WalRecord<'_>,
         offset: u64,
         frame_size: u64,
-        log: usize,
+        wal: usize,
         dead: Option<DeadReason>,
     ) -> u64 {
         let mut bytes = 0;
@@ -293,7 +293,7 @@ impl Logs {
             let flushed = (seqno <= self.in_tables).then_some(DeadReason::Flushed);
             let dead = dead.or(flushed);
             let trailer = Reverse(Trailer::new(seqno, content.kind()));
-            let key = OpKey { user: content.key().to_vec(), trailer, log, offset, op };
+            let key = OpKey { user: content.key().to_vec(), trailer, wal, offset, op };
             self.window.offer(key, size, || OpData {
                 frame_size,
                 dead,
@@ -305,7 +305,7 @@ impl Logs {
     }
 }
 
-fn range_tombstones(record: &LogRecord<'_>) -> impl Iterator<Item = RangeTombstone> {
+fn range_tombstones(record: &WalRecord<'_>) -> impl Iterator<Item = RangeTombstone> {
     record.ops().filter_map(|(seqno, op)| {
         let Op::DeleteRange { from, to } = op else { return None };
         Some(RangeTombstone { from: from.to_vec(), to: to.to_vec(), seqno })
@@ -338,18 +338,18 @@ mod tests {
             db.write(batch, Durability::Sync)?;
 
             let view = StoreView::take(&vfs, Path::new("db"))?;
-            let mut logs =
-                Logs::new(view.logs, KeyInterval::default(), true, SeqNo::ZERO, 10 * OP_SIZE);
-            logs.read(&mut VersionSearch::default())?;
+            let mut wals =
+                Wals::new(view.wals, KeyInterval::default(), true, SeqNo::ZERO, 10 * OP_SIZE);
+            wals.read(&mut VersionSearch::default())?;
             let mut passes = 1;
             for number in 0..count {
                 assert_eq!(
-                    logs.head().map(|(key, _)| key),
+                    wals.head().map(|(key, _)| key),
                     Some(format!("{number:05}").as_bytes())
                 );
-                let floor = logs.window.floor.clone();
-                logs.advance()?;
-                passes += u64::from(logs.window.floor != floor);
+                let floor = wals.window.floor.clone();
+                wals.advance()?;
+                passes += u64::from(wals.window.floor != floor);
             }
             Ok(passes)
         };

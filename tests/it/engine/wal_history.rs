@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use beachdb::inspect::inventory::StoreView;
-use beachdb::inspect::log_history::LogHistory;
-use beachdb::inspect::wal::{LogItem, LogRecord, read_log};
+use beachdb::inspect::wal::{WalItem, WalRecord, read_wal};
+use beachdb::inspect::wal_history::WalHistory;
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::runtime::random::SplitMix64;
@@ -17,8 +17,8 @@ use beachdb::{Db, Durability, Error, Result, SeqNo, WriteBatch};
 use crate::engine::history::{DIR, tiny};
 use crate::support::by_tier;
 
-fn log_history(sim: &SimVfs, dir: &str) -> Result<LogHistory> {
-    LogHistory::of(sim, &StoreView::take(sim, Path::new(dir))?)
+fn wal_history(sim: &SimVfs, dir: &str) -> Result<WalHistory> {
+    WalHistory::of(sim, &StoreView::take(sim, Path::new(dir))?)
 }
 
 /// Returns the sizes of the retained WALs, oldest first.
@@ -69,7 +69,7 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
 
         db.checkpoint("/copy")?;
         for dir in [DIR, "/copy"] {
-            let timeline = log_history(&sim, dir)?.timeline;
+            let timeline = wal_history(&sim, dir)?.timeline;
             for (seqno, before, after) in &writes {
                 let period =
                     timeline.period_of(*seqno).unwrap_or_else(|| panic!("{seed}: {seqno}"));
@@ -78,10 +78,10 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
             }
         }
 
-        for log in log_history(&sim, DIR)?.logs {
-            let Some(seqnos) = log.seqnos else { continue };
-            read_log::<Error>(&*log.log.file, &log.log.expect, &mut |item| {
-                let LogItem::Frame(frame) = item else { return Ok(()) };
+        for wal in wal_history(&sim, DIR)?.wals {
+            let Some(seqnos) = wal.seqnos else { continue };
+            read_wal::<Error>(&*wal.wal.file, &wal.wal.expect, &mut |item| {
+                let WalItem::Frame(frame) = item else { return Ok(()) };
                 for (seqno, op) in frame.content.ops().filter(|(it, _)| seqnos.contains(it)) {
                     assert_eq!(db.get(op.key())?.as_deref(), Some(op.value()), "{seed}: {seqno}");
                     compared += 1;
@@ -115,10 +115,10 @@ fn a_wal_has_at_most_one_time_mark_per_second_and_none_without_writes() -> Resul
     db.close()?;
 
     let mut marks = Vec::new();
-    for log in log_history(&sim, DIR)?.logs {
-        read_log::<Error>(&*log.log.file, &log.log.expect, &mut |item| {
-            if let LogItem::Frame(frame) = item
-                && let LogRecord::Time(mark) = frame.content
+    for wal in wal_history(&sim, DIR)?.wals {
+        read_wal::<Error>(&*wal.wal.file, &wal.wal.expect, &mut |item| {
+            if let WalItem::Frame(frame) = item
+                && let WalRecord::Time(mark) = frame.content
             {
                 marks.push(mark.time_ms);
             }
@@ -144,7 +144,7 @@ fn retained_wals_stay_within_their_limit() -> Result<()> {
         let options = tiny(sim.clone(), &InlineRuntime::new(1)).log_size(8192);
         let db = options.old_logs_size(limit).open(DIR)?;
         flushes(&db, 100)?;
-        let held = log_history(&sim, DIR)?.logs.into_iter().filter_map(|log| log.seqnos);
+        let held = wal_history(&sim, DIR)?.wals.into_iter().filter_map(|wal| wal.seqnos);
         let held: Vec<u64> = held.map(|seqnos| seqnos.start().0).collect();
         assert_eq!(held, (101 - kept..=100).collect::<Vec<_>>());
         db.compact_all()?;

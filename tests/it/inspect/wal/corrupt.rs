@@ -45,9 +45,9 @@ fn batch_offsets(bytes: &[u8]) -> Vec<usize> {
 }
 
 /// Corrupts an [`intact_wal`], given the offsets of its batches.
-type Damage = fn(&mut Vec<u8>, &[usize]);
+type Corruption = fn(&mut Vec<u8>, &[usize]);
 
-const KINDS: &[(&str, i32, Damage)] = &[
+const KINDS: &[(&str, i32, Corruption)] = &[
     ("sound", 0, |_, _| {}),
     ("torn-tail", 0, |bytes, at| bytes[at[9] + 20..].fill(0)),
     ("flipped-bit", 3, |bytes, at| bytes[at[4] + 41] ^= 8),
@@ -85,12 +85,12 @@ fn assert_golden(name: &str, found: &[u8]) {
 /// files.
 #[test]
 fn the_output_for_corrupt_wals_matches_the_golden_files() {
-    let log = intact_wal(42);
-    let at = batch_offsets(&log);
+    let wal = intact_wal(42);
+    let at = batch_offsets(&wal);
     assert_eq!(at.len(), 10);
-    for (name, code, damage) in KINDS {
-        let mut bytes = log.clone();
-        damage(&mut bytes, &at);
+    for (name, code, corruption) in KINDS {
+        let mut bytes = wal.clone();
+        corruption(&mut bytes, &at);
         assert_golden(&format!("{name}.wal"), &bytes);
         let mut command = Command::new(WAL);
         let file = format!("{name}.wal");

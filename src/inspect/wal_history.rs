@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::follow::open_log;
+use super::follow::open_wal;
 use super::frames::FileExpectation;
-use super::inventory::{StoreLog, StoreTable, StoreView};
+use super::inventory::{StoreTable, StoreView, StoreWal};
 use super::manifest::history::{HistoryEvent, ManifestHistory};
 use super::open_files::FileOpener;
-use super::wal::{LogItem, LogRecord, read_log};
+use super::wal::{WalItem, WalRecord, read_wal};
 use crate::error::{Error, Result};
 use crate::format::edit::Reason;
 use crate::format::filename::{FileName, is_table_kept};
@@ -24,20 +24,20 @@ const ZEROS_MIN: usize = 32;
 
 /// The WALs of a store, and the write times of its operations.
 #[derive(Debug)]
-pub struct LogHistory {
+pub struct WalHistory {
     /// The write times: accurate to the second for operations in WALs, coarser for older
     /// operations.
     pub timeline: Timeline,
     /// The retained WALs followed by the live WALs, oldest first.
-    pub logs: Vec<PastLog>,
+    pub wals: Vec<PastWal>,
 }
 
 /// A WAL and the range of operations that it holds.
 #[derive(Debug)]
-pub struct PastLog {
+pub struct PastWal {
     /// The WAL. If recovery determined its end, `log.expect.end` holds that offset, even for a
     /// retained WAL. Bytes after the end are ignored.
-    pub log: StoreLog,
+    pub wal: StoreWal,
     /// The sequence numbers of the operations up to the WAL's end or first unreadable region. These
     /// operations are known to have taken effect.
     ///
@@ -49,27 +49,27 @@ pub struct PastLog {
     pub is_whole: bool,
 }
 
-impl LogHistory {
+impl WalHistory {
     /// Reads all WALs once. Problems in them are not reported here.
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub fn of(vfs: &dyn Vfs, view: &StoreView) -> Result<LogHistory> {
+    pub fn of(vfs: &dyn Vfs, view: &StoreView) -> Result<WalHistory> {
         let timeline = view.state.as_ref().map(|state| state.timeline.clone()).unwrap_or_default();
-        let mut history = LogHistory { timeline, logs: Vec::new() };
-        for log in old_logs(vfs, view)?.into_iter().chain(view.logs.iter().cloned()) {
-            let past = history.read(log)?;
-            history.logs.push(past);
+        let mut history = WalHistory { timeline, wals: Vec::new() };
+        for wal in old_logs(vfs, view)?.into_iter().chain(view.wals.iter().cloned()) {
+            let past = history.read(wal)?;
+            history.wals.push(past);
         }
         Ok(history)
     }
 
     /// Reads one WAL. If the WAL is live or its end is known, adds its write times to the timeline.
-    fn read(&mut self, log: StoreLog) -> Result<PastLog> {
+    fn read(&mut self, wal: StoreWal) -> Result<PastWal> {
         let mut runs: Vec<TimedRun> = Vec::new();
-        let read = read_log::<Error>(&*log.file, &log.expect, &mut |item| {
-            if let LogItem::Frame(frame) = item
-                && let LogRecord::Batch(batch, count @ 1..) = frame.content
+        let read = read_wal::<Error>(&*wal.file, &wal.expect, &mut |item| {
+            if let WalItem::Frame(frame) = item
+                && let WalRecord::Batch(batch, count @ 1..) = frame.content
                 && let Some(period) = frame.written
             {
                 let first = batch.first;
@@ -84,16 +84,16 @@ impl LogHistory {
             Ok(())
         });
 
-        let totals = match record::none_if_damaged(read)? {
-            Some(totals) if log.is_live || log.expect.end.is_some() || totals.is_ended => totals,
-            _ => return Ok(PastLog { log, seqnos: None, is_whole: false }),
+        let totals = match record::none_if_corrupt(read)? {
+            Some(totals) if wal.is_live || wal.expect.end.is_some() || totals.is_ended => totals,
+            _ => return Ok(PastWal { wal, seqnos: None, is_whole: false }),
         };
         for run in runs {
             self.timeline.set(run);
         }
         let seqnos = totals.prefix.seqnos.map(|(first, last, _)| first..=last);
-        let is_whole = totals.damaged == 0 && totals.ending(&log.expect).is_complete();
-        Ok(PastLog { log, seqnos, is_whole })
+        let is_whole = totals.corrupt == 0 && totals.ending(&wal.expect).is_complete();
+        Ok(PastWal { wal, seqnos, is_whole })
     }
 }
 
@@ -101,27 +101,27 @@ impl LogHistory {
 ///
 /// # Errors
 /// [`Error::Io`].
-pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
+pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreWal>> {
     let store = view.state.as_ref().and_then(|state| Some(state.store.as_ref()?.id));
     let mut others = view.others();
     others.sort();
 
     let mut opener = FileOpener::new(vfs, &view.dir);
-    let mut logs = Vec::new();
+    let mut wals = Vec::new();
     for (name, path) in others {
         let number = match (name, &view.state) {
-            (FileName::OldLog(number), _) => number,
+            (FileName::OldWal(number), _) => number,
             // A flushed WAL that is not renamed yet, or was renamed after the directory was listed.
-            (FileName::Log(number), Some(state)) if number <= state.logs_dropped_upto => number,
+            (FileName::Log(number), Some(state)) if number <= state.wals_dropped_upto => number,
             _ => continue,
         };
-        let file = match open_log(vfs, &path) {
+        let file = match open_wal(vfs, &path) {
             Err(error) if error.is_not_found() => continue,
             file => opener.adopt(file?)?,
         };
-        let header = record::none_if_damaged(record::read_header(&*file, FileKind::Wal))?;
+        let header = record::none_if_corrupt(record::read_header(&*file, FileKind::Wal))?;
         if header.zip(store).is_none_or(|(header, store)| header.store == store) {
-            logs.push(StoreLog {
+            wals.push(StoreWal {
                 number,
                 file,
                 expect: FileExpectation::default(),
@@ -129,7 +129,7 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
             });
         }
     }
-    let Some(oldest) = logs.iter().map(|log| log.number).min() else { return Ok(logs) };
+    let Some(oldest) = wals.iter().map(|wal| wal.number).min() else { return Ok(wals) };
 
     // The manifests record the id and the size of each WAL, and where a recovery ended it.
     let mut ids = BTreeMap::new();
@@ -137,30 +137,30 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
     let mut ends = BTreeMap::new();
     ManifestHistory::since(vfs, &view.dir, oldest)?.read::<Error>(&mut |event| {
         if let HistoryEvent::Edit(applied) = event {
-            for log in &applied.edit.logs_added {
-                ids.insert(log.number, log.id);
-                sizes.insert(log.number, log.size);
+            for wal in &applied.edit.logs_added {
+                ids.insert(wal.number, wal.id);
+                sizes.insert(wal.number, wal.size);
             }
-            sizes.extend(applied.edit.logs_grown.iter().copied());
-            ends.extend(applied.edit.logs_ended.iter().copied());
+            sizes.extend(applied.edit.wals_grown.iter().copied());
+            ends.extend(applied.edit.wals_ended.iter().copied());
             if applied.edit.reason == Reason::Create
                 && let Some(first) = applied.edit.logs_added.first()
             {
                 // An earlier WAL is left from an interrupted creation.
-                logs.retain(|log| log.number >= first.number);
+                wals.retain(|wal| wal.number >= first.number);
             }
         }
         Ok(())
     })?;
-    for log in &mut logs {
-        log.expect.id = ids.get(&log.number).copied();
-        log.expect.end = ends.get(&log.number).copied();
-        let size = log.expect.end.or(sizes.get(&log.number).copied()).unwrap_or(0);
-        if log.file.size()? < size && (log.expect.end.is_some() || !is_trimmed(&*log.file)?) {
-            log.expect.size = size;
+    for wal in &mut wals {
+        wal.expect.id = ids.get(&wal.number).copied();
+        wal.expect.end = ends.get(&wal.number).copied();
+        let size = wal.expect.end.or(sizes.get(&wal.number).copied()).unwrap_or(0);
+        if wal.file.size()? < size && (wal.expect.end.is_some() || !is_trimmed(&*wal.file)?) {
+            wal.expect.size = size;
         }
     }
-    Ok(logs)
+    Ok(wals)
 }
 
 /// Whether a retained WAL that is shorter than recorded has lost only unused space, which a flush
@@ -172,8 +172,8 @@ fn is_trimmed(file: &dyn File) -> Result<bool> {
     if last == [0; ZEROS_MIN] && size > (HEADER_SIZE + ZEROS_MIN) as u64 {
         return Ok(true);
     }
-    let read = read_log::<Error>(file, &FileExpectation::default(), &mut |_| Ok(()));
-    Ok(record::none_if_damaged(read)?.is_some_and(|totals| totals.is_ended))
+    let read = read_wal::<Error>(file, &FileExpectation::default(), &mut |_| Ok(()));
+    Ok(record::none_if_corrupt(read)?.is_some_and(|totals| totals.is_ended))
 }
 
 /// Returns the retained SSTables of ingests, except those that the view has as live SSTables.
