@@ -36,11 +36,12 @@ mod tsv;
 mod writer;
 
 use std::fmt;
-use std::io::{self, BufRead};
+use std::io;
 use std::time::Duration;
 
 use crate::cli::args::{Format, SheetArgs};
 use crate::cli::plural;
+use crate::text::charset::Input;
 use crate::text::excerpt;
 use crate::text::json::RawFields;
 
@@ -232,8 +233,8 @@ impl From<Record> for DumpItem {
 }
 
 /// Reads a dump of any format, or another program's file, record by record.
-pub(crate) struct DumpReader {
-    pub(crate) lines: Lines,
+pub(crate) struct DumpReader<'i> {
+    pub(crate) lines: Lines<'i>,
     form: InputForm,
     options: SheetArgs,
     checksum: RecordSum,
@@ -259,14 +260,14 @@ enum InputForm {
     Sheet(Sheet),
 }
 
-impl DumpReader {
+impl<'i> DumpReader<'i> {
     /// Starts reading. If no format is given, it is detected from the first line. An empty input is
     /// accepted only with an explicit format, because it may be the output of a failed command.
     pub(crate) fn open(
-        input: Box<dyn BufRead>,
+        input: Input<'i>,
         format: Option<Format>,
         options: SheetArgs,
-    ) -> Result<DumpReader, InputError> {
+    ) -> Result<DumpReader<'i>, InputError> {
         let mut lines = Lines::open(input, options.charset)?;
         lines.expect_text(DUMP)?;
 
@@ -413,7 +414,7 @@ impl DumpReader {
 }
 
 /// After an [`InputError::Line`], iteration continues with the next line.
-impl Iterator for DumpReader {
+impl Iterator for DumpReader<'_> {
     type Item = Result<InputRecord, InputError>;
 
     fn next(&mut self) -> Option<Result<InputRecord, InputError>> {
@@ -478,7 +479,7 @@ impl InputForm {
     /// Determines the layout of the input from its first bytes or its first line, unless `format`
     /// is given.
     fn of(
-        lines: &mut Lines,
+        lines: &mut Lines<'_>,
         format: Option<Format>,
         options: &SheetArgs,
     ) -> Result<InputForm, InputError> {

@@ -31,14 +31,15 @@ mod prompt;
 mod server_program;
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::process::ExitCode;
 
 use crate::cli::args::Verb;
-use crate::cli::args::command_table::{Command, GlobalOption, IfClosed, Route, Row};
-use crate::cli::args::ignored::{self, IgnoredOption};
+use crate::cli::args::command_table::{self, Command, Foreign, GlobalOption, IfClosed, Route, Row};
 use crate::cli::{self, Args, CliResult, CommandError, Output, args};
-use crate::dump;
-use crate::session::{self, Session};
+use crate::session::Session;
+use crate::shell_command::ShellCommand;
+use crate::{Error, dump};
 use data::{delete, keyspaces, kv, scan};
 use import_export::{apply, changes, export, load};
 use inspection::{diff, du, explain, find, lsm, stats};
@@ -81,13 +82,18 @@ pub fn run_with_server(words: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn run_process(parsed: Result<Args, clap::Error>, dispatch: Dispatch) -> ExitCode {
     let work = |args: &Args, out: &mut Output| {
         out.set_if_closed(IfClosed::of(args));
-        run_command(args, &Session::default(), dispatch, out)
+        run_command(args, None, dispatch, out)
     };
     cli::run_parsed(parsed, |args| &args.common, work)
 }
 
-/// Runs one command.
-fn run_command(args: &Args, session: &Session, dispatch: Dispatch, out: &mut Output) -> CliResult {
+/// Runs one command, which may be a line of a script.
+fn run_command(
+    args: &Args,
+    script: Option<&Session>,
+    dispatch: Dispatch,
+    out: &mut Output,
+) -> CliResult {
     let Some(verb) = &args.verb else {
         #[cfg(not(target_family = "wasm"))]
         return prompt::prompt(args, out);
@@ -110,41 +116,41 @@ fn run_command(args: &Args, session: &Session, dispatch: Dispatch, out: &mut Out
         out.warn(ignored);
     }
 
-    if !row.shares_store() {
-        session.release()?;
+    let mut run = |session: &Session| {
+        if let Some(program) = &args.dump_program {
+            return dump::run(&program.args, out);
+        }
+        if let Some(engine) = session.foreign_engine()
+            && row.foreign != Foreign::AnyEngine
+        {
+            return Err(unsupported_command_error(args.store.dir()?, engine.name()).into());
+        }
+        session.prepare(out)?;
+        dispatch(args, verb, session, out).map_err(with_served_commands)
+    };
+    match script {
+        Some(script) => script.nested(&args.store, &args.common, row, run),
+        None => run(&Session::new(&args.store, &args.common, row)),
     }
-    if let Some(program) = &args.dump_program {
-        return dump::run(&program.args, out);
-    }
-
-    let session = &session.for_command(args, &row)?;
-    out.source.engine = session.foreign_engine();
-    warn_of_options_for_other_stores(args, &row, session, out);
-    if row.route == Route::Snapshot
-        && let Some(dir) = args.store.dir_if_given()
-    {
-        session::catch_up(args, dir, out)?;
-    }
-    dispatch(args, verb, session, out)
 }
 
-/// Warns about the options that the command would use on another kind of store.
-fn warn_of_options_for_other_stores(args: &Args, row: &Row, session: &Session, out: &mut Output) {
-    if row.route == Route::NoStore {
-        return;
-    }
-    let Some(dir) = args.store.dir_if_given() else { return };
+/// Returns the error for a command that does not support foreign stores.
+fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
+    let commands =
+        command_table::names(|it| it.foreign == Foreign::AnyEngine && it.route != Route::Program);
+    let detail = format!(
+        "it looks like a {engine} database, which BeachDB can only read, with {commands}; to migrate it: {} dump | beach --db NEW load --sorted",
+        ShellCommand::beach(dir)
+    );
+    Error::NoStore { path: dir.to_owned(), detail }
+}
 
-    let is_given = |option| row.uses(option) && args.gives(option);
-    if !session.is_foreign() {
-        for ignored in ignored::of_native_store(args).filter(|it| row.uses(it.option)) {
-            out.warn(ignored);
-        }
-    }
-    if is_given(GlobalOption::OldLogs) && row.writes_through_server() && session::is_served(dir) {
-        let context = "while a server has the store open; give it to `beach serve`";
-        out.warn(IgnoredOption::new(GlobalOption::OldLogs, context));
-    }
+/// Adds the commands that work beside a server to the error of a command that does not.
+fn with_served_commands(error: CommandError) -> CommandError {
+    let CommandError::Served(locked) = error else { return error };
+    let commands = command_table::names(Row::writes_through_server);
+    let holder = format!("a server; stop it first (only {commands} can write through it)");
+    CommandError::LockedBy(locked, holder)
 }
 
 fn dispatch(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> CliResult {
@@ -161,7 +167,7 @@ fn dispatch(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> Cl
         Verb::Find(options) => find::find(args, options, session, out),
         Verb::Explain(options) => explain::explain(args, options, session, out),
         Verb::Du(options) => du::du(args, options, session, out),
-        Verb::Diff(options) => diff::diff(args, options, out),
+        Verb::Diff(options) => diff::diff(args, options, session, out),
         Verb::Keys(_) => unreachable!("the parser converts `keys` to `scan`"),
         Verb::Wal(_) | Verb::Sst(_) | Verb::Manifest(_) => {
             unreachable!("`run` handles the dump programs")
@@ -172,17 +178,15 @@ fn dispatch(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> Cl
         Verb::Expire(options) => kv::expire(args, options, session, out),
         Verb::Rename(options) => kv::rename(args, options, session, out),
         Verb::Del(options) => delete::del(args, options, session, out),
-        Verb::Apply(options) => apply::apply(args, options, session, out),
+        Verb::Apply(options) => apply::apply(options, session, out),
         Verb::Load(options) => load::load(args, options, session, out),
-        Verb::Keyspaces { drop: Some(name), .. } => keyspaces::drop(args, name, session, out),
-        Verb::Keyspaces { set_name: Some(words), .. } => {
-            keyspaces::set_name(args, words, session, out)
-        }
+        Verb::Keyspaces { drop: Some(name), .. } => keyspaces::drop(name, session, out),
+        Verb::Keyspaces { set_name: Some(words), .. } => keyspaces::set_name(words, session, out),
         Verb::Changes { since, follow } => {
             changes::changes(args, since.as_deref(), *follow, session, out)
         }
         Verb::Config { changes } => config::config(args, changes, session, out),
-        Verb::Flush => flush::flush(args, session, out),
+        Verb::Flush => flush::flush(session, out),
         Verb::Checkpoint(destination) => {
             checkpoint::checkpoint(args, destination.path(), session, out)
         }

@@ -1,282 +1,338 @@
 //! How a command reaches its store: locally, through a server, or as another engine's files.
+//!
+//! Every command gets a [`Session`], and only the session finds out which route leads to the store.
+//!
+//! | A command that | calls | and gets |
+//! |---|---|---|
+//! | reads | [`Session::store`] | a [`Store`]: BeachDB's own, or a foreign one |
+//! | writes | [`Session::write`] | a [`Writer`]: the store in this process, or its server |
+//! | has written | [`Session::close`] | |
+//!
+//! Invariants:
+//! - The session owns the open store, and a command only borrows it.
+//! - A server may start or stop at any time. A read then falls back to the store's files, and a write that
+//!   has not been sent takes the new route. A write that has been sent is never repeated.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
-mod closing;
 #[cfg(all(feature = "server", unix))]
-pub(crate) mod connection;
+mod connection;
 mod creation;
 pub(crate) mod executor;
 pub(crate) mod foreign;
 mod keyspaces;
 pub(crate) mod listed_keys;
+mod local;
+pub(crate) mod native;
 pub(crate) mod pairs;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) mod pause;
-mod reading;
 mod recovery;
 #[cfg(all(feature = "server", unix))]
-pub(crate) mod remote;
+pub(crate) mod served;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod staleness;
 
 use std::cell::RefCell;
-use std::path::{Path, PathBuf};
-use std::rc::Rc;
-use std::sync::Arc;
+use std::path::Path;
 
-use crate::cli::args::command_table::{Foreign, Route, Row};
-use crate::cli::{Args, CliResult, CommandError, Output, waiting};
+use crate::Db;
+use crate::cli::args::StoreArgs;
+use crate::cli::args::command_table::{Command, GlobalOption, Route, Row};
+use crate::cli::args::ignored::IgnoredOption;
+use crate::cli::{CliResult, CommandError, Common, Output};
+use crate::foreign::format::dialect::Dialect;
 use crate::foreign::store::dialect_of;
 use crate::vfs::os::OsVfs;
-use crate::{Db, Durability, Error, Options};
-use foreign::PairReader;
+use foreign::ForeignFiles;
+use local::LocalStore;
+use native::NativeStore;
 #[cfg(all(feature = "server", unix))]
-use remote::RemoteStore;
+use served::ServedStore;
 
-pub(crate) use creation::*;
-pub(crate) use keyspaces::*;
-pub(crate) use reading::*;
-pub(crate) use recovery::*;
+pub(crate) use creation::awaits_creation;
 #[cfg(all(feature = "server", unix))]
-pub(crate) use staleness::catch_up;
+pub(crate) use keyspaces::check_served_keyspace;
+pub(crate) use keyspaces::{
+    Catalog, check_keyspace, check_named_keyspace, existing_keyspace, keyspace, nearest,
+    surviving_names,
+};
+pub(crate) use local::{Ending, IfMissing, Opening, durability, exclude_writers, lock_and_open};
+pub(crate) use native::view;
+pub(crate) use recovery::{report_dropped, report_recovery};
 
-/// The access of one command to its store. The commands of a script share the open store, and so does
-/// the reader of their input, which releases the store during a pause.
-#[derive(Clone, Default)]
+/// A write chooses its route at most this often. Each further choice follows a start or a stop of a server.
+const ROUTE_ATTEMPTS_MAX: usize = 10;
+
+/// The access of one command to its store.
 pub(crate) struct Session {
-    open: Rc<RefCell<Option<OpenStore>>>,
-    /// Whether the commands come from standard input. The store then stays open between them.
+    /// The options that name the store and its keyspace.
+    options: StoreArgs,
+    common: Common,
+    row: Row,
+    /// Whether the command is a line of a script. The store then stays open for the next line.
     is_script: bool,
-    /// The id of LevelDB, RocksDB or Pebble, if one of them wrote the store. It can then only be read.
-    foreign_engine: Option<&'static str>,
-}
-
-/// A store that this process has open for writing.
-struct OpenStore {
-    dir: PathBuf,
-    db: Rc<Db>,
-    /// Whether the command that opened the store has `--quiet`. The store may outlive that command.
-    is_quiet: bool,
-}
-
-/// The source from which a command reads keys.
-pub(crate) enum Reader {
-    Local,
+    /// The engine that wrote the store, unless that was BeachDB.
+    foreign_engine: Option<Dialect>,
+    /// The store, while this process has it open for writing. The reader of the command's input shares the
+    /// session, because it releases the store during a pause.
+    local: RefCell<Option<LocalStore>>,
+    /// The connection through which the command has written last.
     #[cfg(all(feature = "server", unix))]
-    Served(RemoteStore),
-    Foreign(Box<PairReader>),
+    server: RefCell<Option<ServedStore>>,
 }
 
-/// The target to which a command writes keys.
-enum Writer {
-    Local(Rc<Db>),
+/// The store that a command reads.
+pub(crate) enum Store<'s> {
+    /// A BeachDB store. Its server answers the short reads, if it has one.
+    Native(NativeStore<'s>),
+    /// A store of LevelDB, RocksDB or Pebble.
+    Foreign(ForeignFiles<'s>),
+}
+
+/// The store that a command writes.
+pub(crate) enum Writer<'s> {
+    /// This process holds the lock.
+    Local(&'s Db),
     #[cfg(all(feature = "server", unix))]
-    Served(RemoteStore),
+    Served(&'s mut ServedStore),
 }
 
 impl Session {
-    #[cfg(not(target_family = "wasm"))]
-    pub(crate) fn for_script() -> Session {
-        Session { is_script: true, ..Session::default() }
+    /// Begins the session of a command line, and finds out which engine wrote its store.
+    pub(crate) fn new(options: &StoreArgs, common: &Common, row: Row) -> Session {
+        let mut session = Session::unexamined(options, common, row);
+        session.detect_engine();
+        session
     }
 
-    /// Finds out which engine wrote a command's store. Fails if the command does not support that engine.
-    pub(crate) fn for_command(&self, args: &Args, row: &Row) -> CliResult<Session> {
-        let Some(dir) = args.store.dir_if_given() else { return Ok(self.clone()) };
-        if row.route == Route::NoStore || self.open_store(dir).is_some() {
-            return Ok(self.clone());
+    /// Begins the session of a script, which holds the store between two lines.
+    #[cfg(not(target_family = "wasm"))]
+    pub(crate) fn for_script(options: &StoreArgs, common: &Common) -> Session {
+        Session { is_script: true, ..Session::unexamined(options, common, Command::Help.row()) }
+    }
+
+    fn unexamined(options: &StoreArgs, common: &Common, row: Row) -> Session {
+        Session {
+            options: options.clone(),
+            common: common.clone(),
+            row,
+            is_script: false,
+            foreign_engine: None,
+            local: RefCell::default(),
+            #[cfg(all(feature = "server", unix))]
+            server: RefCell::default(),
         }
-        let Some(dialect) = dialect_of(&OsVfs, dir) else { return Ok(self.clone()) };
-        if row.foreign != Foreign::AnyEngine {
-            return Err(foreign::unsupported_command_error(dir, dialect.name()).into());
+    }
+
+    fn detect_engine(&mut self) {
+        if !matches!(self.row.route, Route::NoStore | Route::Program)
+            && self.local.get_mut().is_none()
+            && let Some(dir) = self.options.dir_if_given()
+        {
+            self.foreign_engine = dialect_of(&OsVfs, dir);
         }
-        Ok(Session { foreign_engine: Some(dialect.id()), ..self.clone() })
+    }
+
+    /// Runs `work` in a session with other options, such as that of a script's line. The open store moves
+    /// into that session if its command can share it, and moves back afterwards.
+    pub(crate) fn nested<T>(
+        &self,
+        options: &StoreArgs,
+        common: &Common,
+        row: Row,
+        work: impl FnOnce(&Session) -> CliResult<T>,
+    ) -> CliResult<T> {
+        let is_same_store = |local: &LocalStore| Some(local.dir()) == options.dir_if_given();
+        if !row.shares_store() || !self.local.borrow().as_ref().is_some_and(is_same_store) {
+            self.close(Ending::Released)?;
+        }
+
+        let mut inner = Session::unexamined(options, common, row);
+        inner.is_script = self.is_script;
+        inner.local.swap(&self.local);
+        inner.detect_engine();
+        let done = work(&inner);
+        self.local.swap(&inner.local);
+        done
+    }
+
+    /// Runs `work` as if `--in` had named this keyspace.
+    pub(crate) fn in_keyspace<T>(
+        &self,
+        name: Option<&str>,
+        work: impl FnOnce(&Session) -> CliResult<T>,
+    ) -> CliResult<T> {
+        let mut options = self.options.clone();
+        options.keyspace = name.map(str::to_owned);
+        self.nested(&options, &self.common, self.row, work)
     }
 
     pub(crate) fn is_script(&self) -> bool {
         self.is_script
     }
 
-    pub(crate) fn foreign_engine(&self) -> Option<&'static str> {
+    pub(crate) fn foreign_engine(&self) -> Option<Dialect> {
         self.foreign_engine
     }
 
-    pub(crate) fn is_foreign(&self) -> bool {
-        self.foreign_engine.is_some()
+    fn dir(&self) -> CliResult<&Path> {
+        self.options.dir()
     }
 
-    /// Chooses where the command reads keys.
-    pub(crate) fn reader(&self, args: &Args, out: &mut Output) -> CliResult<Reader> {
-        if let Some(reader) = PairReader::open(args, self, out)? {
-            return Ok(Reader::Foreign(Box::new(reader)));
+    /// Prepares a command's use of its store: warns of options without an effect on this store, and lets a
+    /// cluster member catch up if the command reads keys from its files.
+    pub(crate) fn prepare(&self, out: &mut Output) -> CliResult<()> {
+        out.source.engine = self.foreign_engine.map(Dialect::id);
+        let dir = self.options.dir_if_given().filter(|_| self.row.route != Route::NoStore);
+        let Some(dir) = dir else { return Ok(()) };
+
+        if self.foreign_engine.is_none() {
+            self.warn_of_merge_options(out);
         }
-        #[cfg(all(feature = "server", unix))]
-        if self.open_store(args.store.dir()?).is_none()
-            && let Some(server) = RemoteStore::for_lookup(args, out)?
+        if self.row.writes_through_server()
+            && self.row.uses(GlobalOption::OldLogs)
+            && self.options.gives(GlobalOption::OldLogs)
+            && is_served(dir)
         {
-            return Ok(Reader::Served(server));
+            let context = "while a server has the store open; give it to `beach serve`";
+            out.warn(IgnoredOption::new(GlobalOption::OldLogs, context));
         }
-        Ok(Reader::Local)
+
+        if matches!(self.row.route, Route::Snapshot | Route::Versions) {
+            self.catch_up(dir, out)?;
+        }
+        Ok(())
     }
 
-    /// Chooses where the next batch goes. A server may have started since the store was last released.
-    fn writer(&self, args: &Args, create: bool, out: &mut Output) -> CliResult<Writer> {
-        #[cfg(all(feature = "server", unix))]
-        if self.open_store(args.store.dir()?).is_none()
-            && let Some(server) = RemoteStore::of(args)?
-        {
-            return Ok(Writer::Served(server));
-        }
+    /// Warns of the options for other engines' stores, for a command that reads only BeachDB's.
+    pub(crate) fn warn_of_merge_options(&self, out: &mut Output) {
+        use GlobalOption::{MergeDelimiter, MergeOperator, TrustComparator};
 
-        match self.open(args, create, out) {
-            // A server has started while this process waited for the lock.
-            #[cfg(all(feature = "server", unix))]
-            Err(error @ CommandError::Served(_)) => {
-                Ok(Writer::Served(RemoteStore::of(args)?.ok_or(error)?))
+        for option in [MergeOperator, MergeDelimiter, TrustComparator] {
+            if self.row.uses(option) && self.options.gives(option) {
+                out.warn(IgnoredOption::new(option, "on a BeachDB store"));
             }
-            opened => opened.map(Writer::Local),
         }
     }
 
-    /// Opens the store for writing, unless it is open already. It stays open until [`Session::close`] or
-    /// [`Session::release`].
-    pub(crate) fn open(&self, args: &Args, create: bool, out: &mut Output) -> CliResult<Rc<Db>> {
-        match self.open_store(args.store.dir()?) {
-            Some(db) => Ok(db),
-            None => self.reopen(args, create, out, |options| options),
+    /// Waits until the cluster member in `dir` has every acknowledged write; see `staleness`.
+    #[cfg_attr(not(all(feature = "server", unix)), allow(unused_variables))]
+    pub(crate) fn catch_up(&self, dir: &Path, out: &mut Output) -> CliResult<()> {
+        #[cfg(all(feature = "server", unix))]
+        {
+            let allows_stale = self.options.allow_stale || self.row.route == Route::Versions;
+            staleness::catch_up(dir, self.options.wait, allows_stale, out)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the store of a command that reads the stores of all engines.
+    pub(crate) fn store(&self) -> Store<'_> {
+        match self.foreign_engine {
+            Some(_) => Store::Foreign(ForeignFiles::new(self)),
+            None => Store::Native(self.native()),
         }
     }
 
-    /// Closes the open store, and opens the command's store with the options that `set` returns.
-    pub(crate) fn reopen(
+    /// Returns the store of a command that reads only BeachDB's stores.
+    pub(crate) fn native(&self) -> NativeStore<'_> {
+        NativeStore::new(self)
+    }
+
+    /// Calls `work` with the server that has the store open, or else with the store in this process. That store
+    /// stays open until [`Session::close`].
+    ///
+    /// If the server stops before it has received the request, `work` is called again with the new route.
+    pub(crate) fn write<T>(
         &self,
-        args: &Args,
-        create: bool,
+        opening: Opening<'_>,
         out: &mut Output,
-        set: impl Fn(Options) -> Options,
-    ) -> CliResult<Rc<Db>> {
-        let dir = args.store.dir()?;
-        self.release()?;
-        let db = Rc::new(lock_and_open(args, create, set)?);
-        report_recovery(db.recovery(), dir, out);
-
-        let open = OpenStore { dir: dir.to_owned(), db: Rc::clone(&db), is_quiet: out.is_quiet() };
-        self.open.replace(Some(open));
-        Ok(db)
+        mut work: impl FnMut(Writer<'_>, &mut Output) -> CliResult<T>,
+    ) -> CliResult<T> {
+        let mut attempts = 1;
+        loop {
+            let chosen = self.choose_route(opening, out);
+            let done = chosen.and_then(|()| {
+                self.with_chosen_route(out, &mut work).expect("a route has been chosen")
+            });
+            match done {
+                // A server has started during the wait for the lock, or has stopped.
+                Err(CommandError::Served(_) | CommandError::Disconnected(_))
+                    if attempts < ROUTE_ATTEMPTS_MAX =>
+                {
+                    attempts += 1;
+                }
+                done => return done,
+            }
+        }
     }
 
-    /// The store in this directory, if it is open for writing.
-    fn open_store(&self, dir: &Path) -> Option<Rc<Db>> {
-        self.open.borrow().as_ref().filter(|open| open.dir == dir).map(|open| Rc::clone(&open.db))
-    }
-
-    /// The directory of the open store, and whether it is on a local disk.
-    #[cfg(not(target_family = "wasm"))]
-    fn open_dir(&self) -> Option<(PathBuf, bool)> {
-        let open = self.open.borrow();
-        open.as_ref().map(|open| (open.dir.clone(), open.db.recovery().network.is_none()))
-    }
-
-    /// Ends a command's use of the store; see [`closing::close`].
-    pub(crate) fn close(&self, db: Rc<Db>, no_sync: bool, out: &Output) -> CliResult<()> {
-        self.end_command();
-        closing::close(db, no_sync, out.is_quiet())
-    }
-
-    /// Ends a command's use of the store; see [`closing::close_after_writes`].
-    pub(crate) fn close_after_writes(
+    /// Like [`Session::write`], for work that no server can do.
+    pub(crate) fn write_locally<T>(
         &self,
-        db: Rc<Db>,
-        no_sync: bool,
-        out: &Output,
-    ) -> CliResult<()> {
-        self.end_command();
-        closing::close_after_writes(db, no_sync, out.is_quiet())
+        opening: Opening<'_>,
+        out: &mut Output,
+        work: impl FnOnce(&Db, &mut Output) -> CliResult<T>,
+    ) -> CliResult<T> {
+        self.open_locally(opening, out)?;
+        work(self.local.borrow().as_ref().expect("the store is open").db(), out)
     }
 
-    fn end_command(&self) {
-        if !self.is_script {
-            self.forget();
+    /// Connects to the store's server, or opens the store, unless one of the two has been done.
+    fn choose_route(&self, opening: Opening<'_>, out: &mut Output) -> CliResult<()> {
+        #[cfg(all(feature = "server", unix))]
+        if self.local.borrow().is_none() {
+            let mut server = self.server.borrow_mut();
+            if server.is_none() {
+                *server = ServedStore::connect(&self.options)?;
+            }
+            if server.is_some() {
+                return Ok(());
+            }
         }
+        self.open_locally(opening, out)
     }
 
-    /// Gives up this session's handle, so that the caller's handle is the last.
-    fn forget(&self) {
-        self.open.take();
-    }
-
-    /// Closes the open store, even in a script, so that others can write to it.
-    pub(crate) fn release(&self) -> CliResult<()> {
-        let Some(OpenStore { db, is_quiet, .. }) = self.open.take() else { return Ok(()) };
-        closing::close_after_writes(db, /* no_sync */ false, is_quiet)
-    }
-}
-
-/// Waits for the store's lock, and opens the store for a caller that owns it. `set` adjusts the engine options.
-pub(crate) fn lock_and_open(
-    args: &Args,
-    create: bool,
-    set: impl Fn(Options) -> Options,
-) -> CliResult<Db> {
-    let dir = args.store.dir()?;
-    let create = create && !args.store.no_create;
-    if create {
-        // The engine would create the parent too, and a misspelt path would become a new store.
-        crate::vfs::expect_parent(dir)?;
-    }
-
-    let open = |vfs| {
-        let options = args.store.options().vfs(Arc::new(vfs)).create(create).short_lived();
-        set(options).open(dir)
-    };
-    // A server keeps the lock, so there is no point in waiting for it.
-    let is_futile = |locked: &Error| server_lock_error(dir, locked).is_some();
-    match waiting::retry_while_locked_unless(args.store.wait, is_futile, open) {
-        Err(locked @ Error::Locked { .. }) => {
-            Err(server_lock_error(dir, &locked).unwrap_or(locked.into()))
+    fn open_locally(&self, opening: Opening<'_>, out: &mut Output) -> CliResult<()> {
+        if self.local.borrow().is_none() {
+            self.local.replace(Some(LocalStore::open(&self.options, &self.common, opening, out)?));
         }
-        opened => Ok(opened?),
+        Ok(())
+    }
+
+    /// Calls `work` with the open store or the connected server. Returns `None` if there is neither.
+    fn with_chosen_route<T>(
+        &self,
+        out: &mut Output,
+        work: impl FnOnce(Writer<'_>, &mut Output) -> CliResult<T>,
+    ) -> Option<CliResult<T>> {
+        #[cfg(all(feature = "server", unix))]
+        if let Some(mut server) = self.server.take() {
+            let done = work(Writer::Served(&mut server), out);
+            if !matches!(done, Err(CommandError::Disconnected(_))) {
+                self.server.replace(Some(server));
+            }
+            return Some(done);
+        }
+        Some(work(Writer::Local(self.local.borrow().as_ref()?.db()), out))
+    }
+
+    /// Ends the use of the store, if this process has it open for writing.
+    pub(crate) fn close(&self, ending: Ending) -> CliResult<()> {
+        let Some(local) = self.local.take() else { return Ok(()) };
+        if self.is_script && local.may_stay_open(ending) {
+            let synced = local.sync(ending);
+            self.local.replace(Some(local));
+            return synced;
+        }
+        local.close(ending)
     }
 }
 
 /// Whether a server has the store open, even one that does not answer.
-#[cfg(all(feature = "server", unix))]
-pub(crate) fn is_served(dir: &Path) -> bool {
-    connection::is_listening(dir)
-}
-
-#[cfg(not(all(feature = "server", unix)))]
-pub(crate) fn is_served(_: &Path) -> bool {
-    false
-}
-
-/// Returns a more specific error for a locked store if a server holds the lock.
-#[cfg(all(feature = "server", unix))]
-fn server_lock_error(dir: &Path, locked: &Error) -> Option<CommandError> {
-    if is_served(dir) {
-        return Some(CommandError::Served(locked.clone()));
+fn is_served(dir: &Path) -> bool {
+    cfg_select! {
+        all(feature = "server", unix) => { connection::is_listening(dir) }
+        _ => { let _ = dir; false }
     }
-    let Error::Locked { pid: Some(pid), .. } = locked else { return None };
-    let address = crate::server::address_noted(dir, *pid)?;
-    Some(CommandError::ServedAt(locked.clone(), address))
-}
-
-#[cfg(not(all(feature = "server", unix)))]
-fn server_lock_error(_: &Path, _: &Error) -> Option<CommandError> {
-    None
-}
-
-/// The durability with or without `--no-sync`.
-pub(crate) fn durability(no_sync: bool) -> Durability {
-    if no_sync { Durability::Buffered } else { Durability::Sync }
-}
-
-/// Without the server, no store belongs to a running cluster.
-#[cfg(not(all(feature = "server", unix)))]
-pub(crate) fn catch_up(
-    _: &crate::cli::Args,
-    _: &std::path::Path,
-    _: &mut crate::cli::Output,
-) -> crate::cli::CliResult<()> {
-    Ok(())
 }

@@ -70,7 +70,7 @@ impl Columns {
     }
 
     /// Reads the next row of a plain table.
-    fn next_edited(&self, lines: &mut Lines) -> Result<Option<Cells>, InputError> {
+    fn next_edited(&self, lines: &mut Lines<'_>) -> Result<Option<Cells>, InputError> {
         let width = self.names.len();
         while let Some(mut cells) =
             rows::next(lines, self.separator, Quotes::Strict, /* may_reread */ true)?
@@ -145,7 +145,7 @@ impl Columns {
 
 /// Reads the next item. `header` is `None` until the first line has been read.
 pub(super) fn next(
-    lines: &mut Lines,
+    lines: &mut Lines<'_>,
     header: &mut Option<Columns>,
 ) -> Option<Result<DumpItem, InputError>> {
     let Some(columns) = header else {

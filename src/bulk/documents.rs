@@ -14,7 +14,7 @@ pub(super) struct Documents {
 
 impl Documents {
     /// The text of the next object; `None` at the end of the input.
-    pub(super) fn next(&mut self, lines: &mut Lines) -> Option<Result<Vec<u8>, InputError>> {
+    pub(super) fn next(&mut self, lines: &mut Lines<'_>) -> Option<Result<Vec<u8>, InputError>> {
         self.read(lines).transpose()
     }
 
@@ -30,7 +30,7 @@ impl Documents {
         InputError::Line { number: self.first_line + lines_before as u64, lines: None, why }
     }
 
-    fn read(&mut self, lines: &mut Lines) -> Result<Option<Vec<u8>>, InputError> {
+    fn read(&mut self, lines: &mut Lines<'_>) -> Result<Option<Vec<u8>>, InputError> {
         // Skip to the opening brace of the next object.
         let mut text = Vec::new();
         loop {

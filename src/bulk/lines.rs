@@ -9,7 +9,7 @@ use std::io::{self, BufRead, Cursor, Read};
 use super::InputError;
 use crate::inspect::recognise;
 use crate::operation::can_allocate;
-use crate::text::charset::{self, BOM, Charset};
+use crate::text::charset::{self, BOM, Charset, Input};
 
 /// The maximum size of a line or row, in bytes. The largest value fits even in Base64.
 pub(super) const LINE_SIZE_MAX: usize = 384 << 20;
@@ -43,8 +43,8 @@ fn if_parser_has_memory(found: Result<bool, String>, text: &[u8]) -> Result<bool
 }
 
 /// Reads lines and counts them; skips blank ones.
-pub(crate) struct Lines {
-    input: Box<dyn BufRead>,
+pub(crate) struct Lines<'i> {
+    input: Input<'i>,
     /// Text that was read and then pushed back. It is read again before the rest of the input.
     pushed_back: Cursor<Vec<u8>>,
     line: Vec<u8>,
@@ -66,13 +66,13 @@ pub(crate) struct Lines {
     position: u64,
 }
 
-impl Lines {
+impl<'i> Lines<'i> {
     /// Starts reading the input and converts it to UTF-8 if necessary. Blocks until the first line
     /// has arrived.
     pub(crate) fn open(
-        input: Box<dyn BufRead>,
+        input: Input<'i>,
         charset: Option<Charset>,
-    ) -> Result<Lines, InputError> {
+    ) -> Result<Lines<'i>, InputError> {
         let mut input = charset::read_past_mark(input).map_err(InputError::Io)?;
         if let [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] =
             input.fill_buf().map_err(InputError::Io)?

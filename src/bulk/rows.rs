@@ -60,7 +60,7 @@ const UNCLOSED_ABOVE: &str = "this line may belong to the unclosed quote above i
 /// With `may_reread`, the opening quote is treated as stray instead, and reading resumes at the
 /// row's second line.
 pub(super) fn next(
-    lines: &mut Lines,
+    lines: &mut Lines<'_>,
     separator: u8,
     quotes: Quotes,
     may_reread: bool,
@@ -108,7 +108,7 @@ pub(super) fn next(
 ///
 /// Spreadsheets omit the empty cells at the end of a row, so most short rows are valid.
 pub(super) fn check_short_row(
-    lines: &Lines,
+    lines: &Lines<'_>,
     cells: usize,
     columns: usize,
 ) -> Result<(), InputError> {

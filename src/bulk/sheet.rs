@@ -56,7 +56,7 @@ impl Sheet {
     /// Reads the header. A file that lacks a requested column is rejected here, before a store is
     /// opened.
     pub(super) fn open(
-        lines: &mut Lines,
+        lines: &mut Lines<'_>,
         options: &SheetArgs,
         format: Option<Format>,
     ) -> Result<Sheet, InputError> {
@@ -113,7 +113,7 @@ impl Sheet {
     /// Returns the next record. Skips blank rows.
     pub(super) fn next(
         &self,
-        lines: &mut Lines,
+        lines: &mut Lines<'_>,
         options: &SheetArgs,
     ) -> Option<Result<InputRecord, InputError>> {
         loop {
@@ -302,7 +302,7 @@ fn no_column_error(names: &[String], options: &SheetArgs) -> String {
 
 /// Takes the names from `--columns`, with the separator that gives the first row as many cells.
 fn given_header(
-    lines: &mut Lines,
+    lines: &mut Lines<'_>,
     options: &SheetArgs,
     separators: &[u8],
     quotes: Quotes,
@@ -338,7 +338,7 @@ fn given_header(
 /// not skipped, because it may be the real header and the user may have misspelt the column name.
 /// If a later line has the requested name, the error mentions that line.
 fn find_header(
-    lines: &mut Lines,
+    lines: &mut Lines<'_>,
     requested: &SheetArgs,
     separators: &[u8],
     quotes: Quotes,
@@ -384,7 +384,7 @@ fn find_header(
 
 /// Parses the next line as a header, once with each separator. A quoted name may span lines.
 fn read_header(
-    lines: &mut Lines,
+    lines: &mut Lines<'_>,
     separators: &[u8],
     quotes: Quotes,
     is_header: impl Fn(&[String]) -> bool,

@@ -27,11 +27,11 @@ fn dump_in(style: DumpStyle, format: Format, records: &[Record]) -> Vec<u8> {
     out
 }
 
-fn open(input: &[u8], format: Option<Format>) -> Result<DumpReader, InputError> {
+fn open(input: &[u8], format: Option<Format>) -> Result<DumpReader<'static>, InputError> {
     DumpReader::open(Box::new(io::Cursor::new(input.to_vec())), format, SheetArgs::default())
 }
 
-fn records_of(reader: &mut DumpReader) -> Vec<Record> {
+fn records_of(reader: &mut DumpReader<'_>) -> Vec<Record> {
     reader.map(|input| input.unwrap().record).collect()
 }
 

@@ -11,7 +11,6 @@
 use std::path::Path;
 use std::{fmt, io};
 
-use crate::cli::args::command_table;
 use crate::error::ErrorClass;
 use crate::inspect::check;
 use crate::inspect::finding::{Code, is_store};
@@ -113,19 +112,16 @@ impl Status {
 pub(crate) enum CommandError {
     /// An error of the engine or of a file of the store.
     Engine(Error),
-    /// A server has the store open, and cannot run this command on a client's behalf.
-    #[cfg_attr(
-        not(all(feature = "server", unix)),
-        allow(dead_code, reason = "this build cannot reach a server")
-    )]
+    /// A server has the store open, and the command needs the lock.
     Served(Error),
-    /// A server has the store open, but has no socket in the store's directory. Holds the server's
-    /// address.
+    /// The store is locked. The text describes the holder of the lock, and says what to do.
+    LockedBy(Error, String),
+    /// The server has closed the connection, and the request has had no effect.
     #[cfg_attr(
         not(all(feature = "server", unix)),
         allow(dead_code, reason = "this build cannot reach a server")
     )]
-    ServedAt(Error, String),
+    Disconnected(io::Error),
     /// `beach-server` has run the command, and has reported why it failed.
     #[cfg(all(feature = "server", unix))]
     Passed(Status),
@@ -204,11 +200,11 @@ impl CommandError {
         match self {
             CommandError::Engine(error)
             | CommandError::Served(error)
-            | CommandError::ServedAt(error, _) => Status::of(error),
+            | CommandError::LockedBy(error, _) => Status::of(error),
             #[cfg(all(feature = "server", unix))]
             CommandError::Passed(status) => *status,
             CommandError::Usage(_) => Status::Usage,
-            CommandError::Stream(..) => Status::Failure,
+            CommandError::Stream(..) | CommandError::Disconnected(_) => Status::Failure,
             CommandError::Corrupt(_) => Status::Corruption,
             CommandError::Vacuous(_) => Status::Undecided,
             CommandError::ClosedPipe | CommandError::Signal(_) => Status::Done,
@@ -258,14 +254,12 @@ impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             CommandError::Engine(error) => write!(f, "{error}")?,
-            CommandError::Served(error) => write!(
+            CommandError::Served(error) => write!(f, "{error}, a server; stop it first")?,
+            CommandError::LockedBy(error, holder) => write!(f, "{error}, {holder}")?,
+            CommandError::Disconnected(error) => write!(
                 f,
-                "{error}, a server; stop it first (only {} can write through it)",
-                command_table::names(|it| it.writes_through_server())
-            )?,
-            CommandError::ServedAt(error, address) => write!(
-                f,
-                "{error}, a server without a socket in the store's directory; write through its address, {address}, or stop it first"
+                "the server closed the connection before it ran the request: {}",
+                os_error_text(error)
             )?,
             CommandError::Usage(text)
             | CommandError::Corrupt(text)

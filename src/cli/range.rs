@@ -3,12 +3,11 @@
 use std::ffi::{OsStr, OsString};
 use std::ops::Bound;
 
-use crate::KeyInterval;
 use crate::cli::args::{KeyFilterArgs, RangeArgs};
-use crate::cli::{Args, CliResult, CommandError, Common, Decoder, Output};
+use crate::cli::{CliResult, CommandError, Common, Decoder, Output};
 use crate::inspect::TableMeta;
 use crate::text::glob;
-use crate::{Keyspace, Listing, StoredKey};
+use crate::{KeyInterval, Keyspace, Listing, StoredKey};
 
 /// The user keys that `--from`, `--to`, `--prefix` and `--match` select.
 #[derive(Clone, Debug, Default)]
@@ -116,8 +115,8 @@ pub(crate) fn intersect(a: KeyInterval, b: KeyInterval) -> KeyInterval {
 
 /// Converts a range of user keys in a keyspace to stored keys. An unbounded range without `--in`
 /// covers the whole store.
-pub(crate) fn within(args: &Args, keyspace: Keyspace, range: KeyInterval) -> KeyInterval {
-    if range == KeyInterval::default() && args.store.keyspace.is_none() {
+pub(crate) fn within(has_keyspace: bool, keyspace: Keyspace, range: KeyInterval) -> KeyInterval {
+    if range == KeyInterval::default() && !has_keyspace {
         return range;
     }
     in_keyspace(keyspace, range)

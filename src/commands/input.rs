@@ -1,20 +1,21 @@
 //! Opens the files and pipes that commands read.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
 use crate::Error;
 use crate::bulk::InputError;
 use crate::cli::{CliResult, CommandError};
 use crate::session::Session;
+use crate::text::charset::Input;
 
 /// The number of bytes that are read at once.
 const BUFFER_SIZE: usize = 256 << 10;
 
 /// Opens an input file, or standard input for `-`; also returns the size if it is known.
 #[allow(clippy::disallowed_methods, reason = "a user's file is not part of a store")]
-pub(crate) fn open(path: &Path, session: &Session) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
+pub(crate) fn open<'s>(path: &Path, session: &'s Session) -> CliResult<(Input<'s>, Option<u64>)> {
     if path == Path::new("-") {
         if session.is_script() {
             let what = "standard input is the script itself; name a file instead of -";
@@ -24,10 +25,7 @@ pub(crate) fn open(path: &Path, session: &Session) -> CliResult<(Box<dyn BufRead
     }
     let file = File::open(path).map_err(CommandError::file("open", path))?;
     let size = file.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
-    Ok((
-        Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader::new(file, session))),
-        size,
-    ))
+    Ok((buffered(file, session), size))
 }
 
 /// An input that is a regular file, and can therefore be read twice.
@@ -55,12 +53,12 @@ impl RegularFile {
     }
 
     /// Returns a reader for the whole input.
-    pub(crate) fn read(&self) -> io::Result<Box<dyn BufRead>> {
+    pub(crate) fn read(&self) -> io::Result<Input<'static>> {
         Ok(Box::new(BufReader::with_capacity(BUFFER_SIZE, self.file.try_clone()?)))
     }
 
     /// Returns a reader for the bytes that were read so far. It omits what has been appended since.
-    pub(crate) fn read_again(mut self) -> io::Result<Box<dyn BufRead>> {
+    pub(crate) fn read_again(mut self) -> io::Result<Input<'static>> {
         let size = self.file.stream_position()?.saturating_sub(self.start);
         self.file.seek(SeekFrom::Start(self.start))?;
         Ok(Box::new(BufReader::with_capacity(BUFFER_SIZE, self.file.take(size))))
@@ -68,10 +66,10 @@ impl RegularFile {
 }
 
 /// Standard input.
-pub(crate) fn standard_input(session: &Session) -> Box<dyn BufRead> {
+pub(crate) fn standard_input(session: &Session) -> Input<'_> {
     // Reads of `BUFFER_SIZE` bypass the internal buffer of `Stdin`. That matters because `poll`
     // cannot see input that is waiting in that buffer.
-    Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader::new(io::stdin(), session)))
+    buffered(io::stdin(), session)
 }
 
 /// Reads an input file whole, up to `size_max` + 1 bytes, so that the caller can detect too large a file.
@@ -105,25 +103,29 @@ pub(crate) fn to_command_error(file: &Path, problem: InputError) -> CommandError
 
 /// A reader that releases the store's lock when it has to wait; see [`crate::session::pause`]. Its errors may
 /// wrap a [`CommandError`].
-struct LockReleasingReader<R> {
+#[cfg(not(target_family = "wasm"))]
+struct LockReleasingReader<'s, R> {
     input: R,
-    #[cfg(not(target_family = "wasm"))]
-    pauses: crate::session::pause::Pauses,
-}
-
-impl<R> LockReleasingReader<R> {
-    #[cfg_attr(target_family = "wasm", allow(unused_variables))]
-    fn new(input: R, session: &Session) -> LockReleasingReader<R> {
-        LockReleasingReader {
-            input,
-            #[cfg(not(target_family = "wasm"))]
-            pauses: crate::session::pause::Pauses::new(session),
-        }
-    }
+    pauses: crate::session::pause::Pauses<'s>,
 }
 
 #[cfg(not(target_family = "wasm"))]
-impl<R: Read + crate::sys::streams::AsStream> Read for LockReleasingReader<R> {
+fn buffered<'s>(
+    input: impl Read + crate::sys::streams::AsStream + 's,
+    session: &'s Session,
+) -> Input<'s> {
+    let pauses = crate::session::pause::Pauses::new(session);
+    Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader { input, pauses }))
+}
+
+/// The browser build never opens a store for writing.
+#[cfg(target_family = "wasm")]
+fn buffered<'s>(input: impl Read + 's, _: &'s Session) -> Input<'s> {
+    Box::new(BufReader::with_capacity(BUFFER_SIZE, input))
+}
+
+#[cfg(not(target_family = "wasm"))]
+impl<R: Read + crate::sys::streams::AsStream> Read for LockReleasingReader<'_, R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         use std::time::Duration;
 
@@ -140,12 +142,5 @@ impl<R: Read + crate::sys::streams::AsStream> Read for LockReleasingReader<R> {
             }
             is_ready = is_ready_within(&self.input, Duration::from_secs(1));
         }
-    }
-}
-
-#[cfg(target_family = "wasm")]
-impl<R: Read> Read for LockReleasingReader<R> {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.input.read(bytes)
     }
 }

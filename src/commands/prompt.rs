@@ -27,7 +27,7 @@ use signal_hook::consts::SIGINT;
 use crate::cli::args::{definition, help};
 use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode, range};
 use crate::commands::input;
-use crate::session::{self, Session};
+use crate::session::{self, Ending, Session};
 use crate::sys::processes::own_executable;
 use crate::text::charset;
 use crate::text::words::{WordError, split};
@@ -49,12 +49,12 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
         return run_interactive(args, out);
     }
 
-    let session = Session::for_script();
+    let session = Session::for_script(&args.store, &args.common);
     let ran = match charset::utf8(input::standard_input(&session), None) {
         Ok(input) => run_script(args, &session, input, out),
         Err(error) => Err(script_read_error(error)),
     };
-    let released = session.release();
+    let released = session.close(Ending::Released);
     let status = ran?;
     released?;
     Ok(status)
@@ -91,7 +91,7 @@ fn run_line(
     let Some(words) = defaults.interpret(words, out)? else { return Ok(Status::Done) };
     #[cfg(all(feature = "server", unix))]
     if crate::cli::args::needs_server_program(&words) {
-        session.release()?;
+        session.close(Ending::Released)?;
         return crate::commands::server_program::run_for_script(&words, script.store.dir()?);
     }
 
@@ -110,7 +110,7 @@ fn run_line(
     };
 
     let mut out = Output::standard(&args.common);
-    let status = super::run_command(&args, session, super::dispatch, &mut out)?;
+    let status = super::run_command(&args, Some(session), super::dispatch, &mut out)?;
     let status = out.end_decoding(status)?;
     out.flush_stdout()?;
     Ok(status)
@@ -236,7 +236,7 @@ impl LineHelper {
     /// Keys with this prefix that are safe to show on a terminal.
     fn keys(&self, start: &str) -> CliResult<Vec<String>> {
         let db = Db::open_read_only(self.args.store.dir()?)?;
-        let keyspace = session::keyspace(&self.args, &db)?;
+        let keyspace = session::keyspace(&self.args.store, &db)?;
         let range = range::in_keyspace(keyspace, KeyInterval::prefix(start.as_bytes()));
         let pairs = db.range(range::bounds(&range)).take(KEYS_MAX).map_while(Result::ok);
         let keys = pairs.filter_map(|(key, _)| String::from_utf8(key).ok());

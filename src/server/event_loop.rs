@@ -19,8 +19,9 @@ mod maintenance;
 mod run;
 
 use std::io;
-use std::sync::Arc;
+use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mio::net::{TcpListener, UnixListener};
@@ -130,7 +131,9 @@ pub(crate) struct EventLoop {
     has_buffered_commits: bool,
     /// Bytes of requests since the last check for free disk space.
     written_size: usize,
-    /// Whether the server is stopping, and therefore reads no more requests.
+    /// The sockets of the local clients that are forwarded to the leader. Their proxies own them.
+    forwarded_local: Vec<Weak<OwnedFd>>,
+    /// Whether the server is stopping. It then reads only the requests that local clients have sent already.
     is_closing: bool,
     /// When the store last rejected a write. Cleared once writes succeed again.
     refused_ms: Option<u64>,
@@ -195,6 +198,7 @@ impl EventLoop {
             is_dirty: false,
             has_buffered_commits: false,
             written_size: 0,
+            forwarded_local: Vec::new(),
             is_closing: false,
             refused_ms: None,
             failure: None,
@@ -317,7 +321,7 @@ impl EventLoop {
             let Some(connection) = &mut self.connections[index] else { continue };
             connection.is_scheduled = false;
 
-            if !self.is_closing {
+            if !self.is_closing || connection.is_input_shut {
                 // Some clients send all their requests before they read the first reply, so read
                 // more input from a client whose output is blocked.
                 let is_late = connection.block_reason == BlockReason::Output;
@@ -591,7 +595,9 @@ impl EventLoop {
             }
             // The leader or the pause may have changed while the client was on another thread.
             BlockReason::Leader => self.state.is_leader() && !self.state.handover.is_paused(),
-            BlockReason::Input => connection.may_read() && !self.is_closing,
+            BlockReason::Input => {
+                connection.may_read() && (!self.is_closing || connection.is_input_shut)
+            }
             BlockReason::Output => !connection.has_output(),
             BlockReason::Memory => {
                 if !self.memory_waiters.contains(&index) {

@@ -132,5 +132,8 @@ pub(crate) const TRANSACTION_TOO_LARGE: &str = "ERR the transaction exceeds the 
 /// The start of the error for a write that may have taken effect. It is part of the protocol.
 pub(crate) const OUTCOME_UNKNOWN: &str = "ERR the outcome is unknown";
 
+/// The error for a request that a stopping server has not run.
+pub(crate) const STOPPING: &str = "TRYAGAIN the server is stopping";
+
 /// Redis's error for a client beyond `maxclients`.
 pub(crate) const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";

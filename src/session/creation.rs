@@ -1,13 +1,10 @@
 //! Recognises a store that does not exist yet, and removes one that a failed command has created.
 
 use std::path::Path;
-use std::rc::Rc;
 
-use crate::cli::{Args, CliResult, Output};
-use crate::session::Session;
+use crate::Db;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Vfs as _, is_desktop_metadata};
-use crate::{Db, SeqNo};
 
 /// Whether a directory in which the engine found no store is waiting for its first write. It is
 /// absent or empty, or it holds only the files that a new store gets before its CURRENT.
@@ -30,40 +27,19 @@ fn is_file_of_new_store(name: &str) -> bool {
         || ["CURRENT", "LOCK"].contains(&name)
 }
 
-/// Removes a store that this command created but did not write to. Keeps it if an earlier command
-/// of the script wrote to it.
+/// Removes a store that this process has created but has not written to.
 ///
 /// The store stays locked until it is gone, so no other process can have started to use it. If
 /// `dir_existed`, the directory is kept with its owner and permissions.
 #[allow(clippy::disallowed_methods, reason = "nothing is in the store")]
-pub(crate) fn remove_new_store(
-    args: &Args,
-    session: &Session,
-    db: Rc<Db>,
-    dir_existed: bool,
-    out: &mut Output,
-) -> CliResult<()> {
-    let dir = args.store.dir()?;
-    if session.is_script() && db.stats().last_seqno > SeqNo::ZERO {
-        return session.close(db, /* no_sync */ false, out);
-    }
-
-    session.forget();
-    let removed = remove_files_of_new_store(dir);
-    let mut db = Some(db);
+pub(super) fn remove_new_store(db: Db, dir: &Path, dir_existed: bool) -> std::io::Result<()> {
+    remove_files_of_new_store(dir)?;
     if cfg!(windows) {
         // Windows refuses to remove the lock file while this or any other process holds it.
-        db = None;
+        drop(db);
         let _ = std::fs::remove_file(dir.join("LOCK"));
     }
-    let removed =
-        removed.and_then(|()| if dir_existed { Ok(()) } else { std::fs::remove_dir(dir) });
-    drop(db);
-
-    if removed.is_ok() {
-        out.hint(format_args!("removed the new store, which was empty: {}", dir.display()));
-    }
-    Ok(())
+    if dir_existed { Ok(()) } else { std::fs::remove_dir(dir) }
 }
 
 /// Removes only the files of a new store, because another process may have added a file meanwhile.

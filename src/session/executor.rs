@@ -2,62 +2,13 @@
 //! store open.
 //!
 //! The store is opened when the first batch is complete. It stays open while input keeps coming,
-//! and may be released when the input pauses (see `input`). A server may start during such a pause,
-//! so each batch checks for one.
+//! and may be released when the input pauses (see `pause`). A server may start or stop during such a
+//! pause, so each batch gets its route from the session.
 
-use super::reading::{read_planned, single_pass_options};
-#[cfg(all(feature = "server", unix))]
-use super::remote::RemoteStore;
-use super::{Reader, Writer};
-use crate::cli::{Args, CliResult, Output};
-use crate::operation::{self, BatchEnd, Lookup, Operation, PendingBatch};
-use crate::session::{self, Session};
-use crate::{Durability, Error, Options, ReadPlan, SeqNo};
-
-/// With at most this many keys, loading the Bloom filters costs more time than it saves. So does
-/// opening every SSTable in advance, because the reads are quickly repeated if a writer removes one.
-const FEW_KEYS: usize = 20;
-
-/// Reads keys of a BeachDB store from one snapshot of the keyspace of `--in`.
-pub(crate) fn look_up(
-    args: &Args,
-    session: &Session,
-    reader: Reader,
-    keys: &[Vec<u8>],
-    out: &mut Output,
-) -> CliResult<Lookup> {
-    let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
-    match reader {
-        #[cfg(all(feature = "server", unix))]
-        Reader::Served(mut server) => {
-            if let Some(found) = server.look_up(args, &keys, out)? {
-                return Ok(found);
-            }
-        }
-        Reader::Local => {}
-        Reader::Foreign(_) => unreachable!("the caller reads another engine's files itself"),
-    }
-
-    session::catch_up(args, args.store.dir()?, out)?;
-    let mut options = Options::new();
-    if keys.len() <= FEW_KEYS {
-        options = single_pass_options();
-        options.pins_tables = false;
-    }
-    let mut sorted = keys.clone();
-    sorted.sort_unstable();
-    let plan = ReadPlan { keys: &sorted, listing: None };
-    read_planned(args, session, out, &options, plan, |store| {
-        operation::look_up(&store, store.keyspace()?, &keys)
-    })
-}
-
-/// Whether a command creates its store if there is none.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum IfMissing {
-    Create,
-    Fail,
-}
+use super::{Ending, IfMissing, Opening, Session, Writer, check_keyspace, durability};
+use crate::cli::{CliResult, CommandError, Output, waiting};
+use crate::operation::{self, BatchEnd, Operation, PendingBatch};
+use crate::{Db, Durability, Error, SERVER_KEYSPACE, SeqNo};
 
 /// The result of a command's single transaction.
 pub(crate) enum Outcome {
@@ -69,69 +20,61 @@ pub(crate) enum Outcome {
 
 /// Runs `work` with an executor, and closes the store afterwards, even after an error.
 pub(crate) fn with_executor<T>(
-    args: &Args,
     session: &Session,
     if_missing: IfMissing,
     no_sync: bool,
     out: &mut Output,
     work: impl FnOnce(&mut Executor<'_>, &mut Output) -> CliResult<T>,
 ) -> CliResult<T> {
-    let mut executor =
-        Executor { if_missing, ..Executor::new(args, session, session::durability(no_sync))? };
+    let mut executor = Executor { if_missing, ..Executor::new(session, durability(no_sync)) };
     let done = work(&mut executor, out);
-    let closed = executor.close(done.is_err(), no_sync, out);
+    let closed = session.close(executor.ending(done.is_err(), no_sync));
     let done = done?;
     closed?;
     Ok(done)
 }
 
 /// Writes batches to the store named on the command line.
-pub(crate) struct Executor<'a> {
+pub(crate) struct Executor<'s> {
+    session: &'s Session,
     if_missing: IfMissing,
-    args: &'a Args,
-    session: &'a Session,
     durability: Durability,
-    /// The connection to the server, once there is one. A local store belongs to the session instead,
-    /// which may release it between two batches.
-    served: Option<Writer>,
     /// The sequence number of the last batch, if this process has written it to the store itself.
     seqno: Option<SeqNo>,
-    had_directory: bool,
     has_written: bool,
+    has_used_server: bool,
 }
 
-impl<'a> Executor<'a> {
-    pub(crate) fn new(
-        args: &'a Args,
-        session: &'a Session,
-        durability: Durability,
-    ) -> CliResult<Executor<'a>> {
-        Ok(Executor {
-            if_missing: IfMissing::Create,
-            args,
+impl<'s> Executor<'s> {
+    pub(crate) fn new(session: &'s Session, durability: Durability) -> Executor<'s> {
+        Executor {
             session,
+            if_missing: IfMissing::Create,
             durability,
-            served: None,
             seqno: None,
-            had_directory: args.store.dir()?.exists(),
             has_written: false,
-        })
+            has_used_server: false,
+        }
     }
 
     /// An empty batch for the keyspace of `--in`.
     pub(crate) fn new_batch(&self) -> PendingBatch {
-        PendingBatch::new(self.args.store.keyspace_name())
+        PendingBatch::new(self.session.options.keyspace_name())
     }
 
     /// Writes a batch atomically, unless one of its conditions or operations fails.
-    pub(crate) fn commit(&mut self, batch: PendingBatch, out: &mut Output) -> CliResult<BatchEnd> {
+    pub(crate) fn commit(
+        &mut self,
+        mut batch: PendingBatch,
+        out: &mut Output,
+    ) -> CliResult<BatchEnd> {
         if batch.is_empty() {
             return Ok(BatchEnd::Written(Vec::new()));
         }
         let durability = self.durability;
         let (end, seqno) = self.with_writer(out, |writer, _| match writer {
             Writer::Local(db) => {
-                let (end, seqno) = operation::commit(db, batch, durability)?;
+                let (end, seqno) = operation::commit(db, batch.take(), durability)?;
                 Ok((end, Some(seqno)))
             }
             #[cfg(all(feature = "server", unix))]
@@ -174,26 +117,19 @@ impl<'a> Executor<'a> {
     pub(crate) fn local_seqno(&mut self, out: &mut Output) -> CliResult<Option<SeqNo>> {
         // Each member has its own sequence numbers, and the connection for writes leads to the leader.
         #[cfg(all(feature = "server", unix))]
-        if let dir = self.args.store.dir()?
+        if let dir = self.session.dir()?
             && crate::cluster::is_of_cluster(dir)
         {
-            let is_current = super::staleness::wait_for_member(dir, self.args.store.wait).is_ok();
-            if is_current && let Some(mut member) = RemoteStore::connect(self.args)? {
-                return Ok(Some(SeqNo(member.last_seqno()?)));
+            self.has_used_server = true;
+            if super::staleness::wait_for_member(dir, self.session.options.wait).is_err() {
+                return Ok(None);
             }
-            return Ok(None);
+            return self
+                .session
+                .native()
+                .ask_server(out, |member, _| member.last_seqno().map(Some));
         }
         self.seqno(out).map(Some)
-    }
-
-    /// Checks that the keyspace of `--in` exists; see [`session::check_keyspace_among`].
-    pub(crate) fn check_keyspace(&mut self, out: &mut Output) -> CliResult<()> {
-        let args = self.args;
-        self.with_writer(out, |writer, out| match writer {
-            Writer::Local(db) => session::check_keyspace(args, db, out),
-            #[cfg(all(feature = "server", unix))]
-            Writer::Served(server) => server.check_keyspace(args, out),
-        })
     }
 
     /// Returns a sequence number that covers all batches written so far. Creates the store if it
@@ -202,55 +138,89 @@ impl<'a> Executor<'a> {
         if let Some(seqno) = self.seqno {
             return Ok(seqno);
         }
-        self.with_writer(out, |writer, _| match writer {
+        self.query(out, |writer, _| match writer {
             Writer::Local(db) => Ok(db.snapshot().seqno()),
             #[cfg(all(feature = "server", unix))]
-            Writer::Served(server) => server.last_seqno().map(SeqNo),
+            Writer::Served(server) => server.last_seqno(),
         })
     }
 
-    /// Whether the next batch goes through a server.
-    pub(crate) fn is_served(&mut self, out: &mut Output) -> CliResult<bool> {
-        self.with_writer(out, |writer, _| Ok(!matches!(writer, Writer::Local(_))))
+    /// Gives a hint if the keyspace of `--in` does not exist.
+    pub(crate) fn check_keyspace(&mut self, out: &mut Output) -> CliResult<()> {
+        let session = self.session;
+        self.query(out, |writer, out| match writer {
+            Writer::Local(db) => check_keyspace(session, db, out),
+            #[cfg(all(feature = "server", unix))]
+            Writer::Served(server) => super::check_served_keyspace(session, server, out),
+        })
+    }
+
+    /// Whether the next batch may write to this keyspace. A running server manages one by itself.
+    pub(crate) fn may_write_to(
+        &mut self,
+        keyspace: Option<&str>,
+        out: &mut Output,
+    ) -> CliResult<bool> {
+        if keyspace != Some(SERVER_KEYSPACE) {
+            return Ok(true);
+        }
+        self.with_writer(out, |writer, _| Ok(matches!(writer, Writer::Local(_))))
+    }
+
+    /// Whether any request has gone to a server. Other clients may then have written between two of them.
+    pub(crate) fn has_used_server(&self) -> bool {
+        self.has_used_server
     }
 
     /// Makes a local store run every merge that is due when it closes. A server does that by itself.
-    pub(crate) fn settle_at_close(&self) -> CliResult<()> {
-        if let Some(db) = self.session.open_store(self.args.store.dir()?) {
-            db.settle_at_close();
+    pub(crate) fn settle_at_close(&self) {
+        if let Some(local) = &*self.session.local.borrow() {
+            local.db().settle_at_close();
         }
-        Ok(())
     }
 
-    /// Closes the store. If the command failed after creating the store and never wrote to it,
-    /// removes the store.
-    pub(crate) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> CliResult<()> {
-        let Executor { args, session, .. } = self;
-        match session.open_store(args.store.dir()?) {
-            Some(db) if has_failed && !self.has_written && db.recovery().created => {
-                session::remove_new_store(args, session, db, self.had_directory, out)
-            }
-            Some(db) if has_failed => session.close(db, no_sync, out),
-            Some(db) => session.close_after_writes(db, no_sync, out),
-            None => Ok(()),
+    /// Returns the argument for [`Session::close`].
+    pub(crate) fn ending(&self, has_failed: bool, no_sync: bool) -> Ending {
+        if has_failed {
+            return Ending::Failed { no_sync, has_written: self.has_written };
         }
+        Ending::Written { no_sync }
     }
 
     /// Calls `work` with the server that has the store open, or with the store in this process.
     fn with_writer<T>(
         &mut self,
         out: &mut Output,
-        work: impl FnOnce(&mut Writer, &mut Output) -> CliResult<T>,
+        mut work: impl FnMut(Writer<'_>, &mut Output) -> CliResult<T>,
     ) -> CliResult<T> {
-        let mut writer = match self.served.take() {
-            Some(writer) => writer,
-            None => self.session.writer(self.args, self.if_missing == IfMissing::Create, out)?,
-        };
-        let done = work(&mut writer, out);
-        if !matches!(writer, Writer::Local(_)) {
-            self.served = Some(writer);
-            self.seqno = None;
+        self.session.write(Opening::new(self.if_missing), out, |writer, out| match writer {
+            Writer::Local(db) => work(Writer::Local(db), out),
+            #[cfg(all(feature = "server", unix))]
+            Writer::Served(server) => {
+                self.has_used_server = true;
+                self.seqno = None;
+                server.select_keyspace()?;
+                work(Writer::Served(server), out)
+            }
+        })
+    }
+
+    /// Like [`Executor::with_writer`], for work that only reads. After a write, it never waits for the lock:
+    /// if that failed, a script would repeat the write.
+    fn query<T>(
+        &mut self,
+        out: &mut Output,
+        mut work: impl FnMut(Writer<'_>, &mut Output) -> CliResult<T>,
+    ) -> CliResult<T> {
+        if !self.has_written {
+            return self.with_writer(out, work);
         }
-        done
+        match self.session.with_chosen_route(out, &mut work) {
+            None | Some(Err(CommandError::Disconnected(_))) => {
+                let dir = self.session.dir()?;
+                work(Writer::Local(&waiting::retry_while_moved(|| Db::open_read_only(dir))?), out)
+            }
+            Some(done) => done,
+        }
     }
 }

@@ -2,13 +2,11 @@
 //! and `dump`.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
-use std::path::Path;
 use std::rc::Rc;
 
-use crate::cli::args::Verb;
-use crate::cli::args::command_table::{self, Command, Foreign, GlobalOption, Route};
+use crate::cli::args::command_table::GlobalOption;
 use crate::cli::{
-    Args, ByteString, CliResult, Encoding, Output, Status, fields, finding, plural, range, waiting,
+    ByteString, CliResult, Encoding, Output, Status, fields, finding, plural, range, waiting,
 };
 use crate::foreign::chromium::indexeddb::IndexedDb;
 use crate::foreign::store::merge::MergeSettings;
@@ -19,9 +17,8 @@ use crate::inspect::versions::{DeadReason, VersionQuery, Versions};
 use crate::inspect::{Code, Finding};
 use crate::session::listed_keys::ListedKeys;
 use crate::session::{Catalog, Session};
-use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
-use crate::{Attributes, Error, KeyInterval, Keyspace};
+use crate::{Attributes, KeyInterval, Keyspace};
 
 /// The memory limit for buffering pairs in a reverse scan, in bytes.
 const REVERSE_BUFFER_SIZE_MAX: usize = 64 << 20;
@@ -34,71 +31,78 @@ const COLUMN_NAMES_MAX: usize = 8;
 /// A value with its expiry.
 pub(crate) type ForeignValue = (Vec<u8>, Attributes);
 
-/// Returns the error for a command that does not support foreign stores.
-pub(super) fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
-    let commands =
-        command_table::names(|it| it.foreign == Foreign::AnyEngine && it.route != Route::Program);
-    let detail = format!(
-        "it looks like a {engine} database, which BeachDB can only read, with {commands}; to migrate it: {} dump | beach --db NEW load --sorted",
-        ShellCommand::beach(dir)
-    );
-    Error::NoStore { path: dir.to_owned(), detail }
+/// The store of another engine, before a command opens it.
+#[derive(Clone, Copy)]
+pub(crate) struct ForeignFiles<'s> {
+    session: &'s Session,
 }
 
-/// A foreign store that a command has opened.
-pub(crate) struct OpenedStore {
-    pub(crate) store: ForeignStore,
-    /// The keyspace that `--in` selects.
-    pub(crate) keyspace: Keyspace,
-    /// The current time, in milliseconds since 1970.
-    pub(crate) now_ms: u64,
-}
-
-/// Opens the command's store if it is foreign.
-pub(crate) fn open(
-    args: &Args,
-    session: &Session,
-    out: &mut Output,
-) -> CliResult<Option<OpenedStore>> {
-    if !session.is_foreign() {
-        return Ok(None);
+impl<'s> ForeignFiles<'s> {
+    pub(super) fn new(session: &'s Session) -> ForeignFiles<'s> {
+        ForeignFiles { session }
     }
 
-    let mut store = open_store(args)?;
-    store.settings = read_settings(args)?;
-    for hint in &store.hints {
-        out.hint(hint);
-    }
-
-    let (keyspace, now_ms) = Catalog::of_foreign(&store).select_keyspace(args, out)?;
-    if let Some(name) = store.other_order(keyspace) {
-        out.hint(format_args!(
-            "keys are listed in bytewise order, but the store uses the comparator \"{name}\""
-        ));
-        if name == INDEXEDDB_COMPARATOR && !out.data.decodes_browser_storage() {
-            out.hint("this is a browser's IndexedDB; `scan --records` shows its records as the web page sees them");
+    /// Opens the store, and selects the column family of `--in`.
+    pub(crate) fn open(self, out: &mut Output) -> CliResult<PairReader> {
+        let mut store = self.open_store()?;
+        store.settings = read_settings(self.session)?;
+        for hint in &store.hints {
+            out.hint(hint);
         }
+
+        let (keyspace, now_ms) = Catalog::of_foreign(&store).select_keyspace(self.session, out)?;
+        if let Some(name) = store.other_order(keyspace) {
+            out.hint(format_args!(
+                "keys are listed in bytewise order, but the store uses the comparator \"{name}\""
+            ));
+            if name == INDEXEDDB_COMPARATOR && !out.data.decodes_browser_storage() {
+                out.hint("this is a browser's IndexedDB; `scan --records` shows its records as the web page sees them");
+            }
+        }
+
+        if out.data.decodes_browser_storage()
+            && self.session.row.uses(GlobalOption::Decode)
+            && let Some(db) = self.read_indexeddb(&store)?
+        {
+            out.hint("this is a browser's IndexedDB; `scan --records` and `find --records` show its records without indexes and bookkeeping");
+            out.data.set_indexeddb(db);
+        }
+        Ok(PairReader::new(store, keyspace, now_ms))
     }
 
-    if out.data.decodes_browser_storage()
-        && matches!(args.verb, Some(Verb::Get(_) | Verb::Scan(_) | Verb::Find(_)))
-        && let Some(db) = read_indexeddb(args, &store)?
-    {
-        out.hint("this is a browser's IndexedDB; `scan --records` and `find --records` show its records without indexes and bookkeeping");
-        out.data.set_indexeddb(db);
+    /// Opens the records of the store, if it is a browser's IndexedDB.
+    pub(crate) fn open_indexeddb(self) -> CliResult<Option<(PairReader, Rc<IndexedDb>)>> {
+        let store = self.open_store()?;
+        let Some(db) = self.read_indexeddb(&store)? else { return Ok(None) };
+        let now_ms = Catalog::of_foreign(&store).now_ms;
+        Ok(Some((PairReader::new(store.indexeddb_records(), Keyspace::DEFAULT, now_ms), db)))
     }
-    Ok(Some(OpenedStore { store, keyspace, now_ms }))
+
+    fn open_store(self) -> CliResult<ForeignStore> {
+        let dir = self.session.dir()?;
+        Ok(waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, dir))?)
+    }
+
+    /// Reads the bookkeeping of the store, if it is a browser's IndexedDB.
+    fn read_indexeddb(self, store: &ForeignStore) -> CliResult<Option<Rc<IndexedDb>>> {
+        // The blobs of `NAME.leveldb` are in `NAME.blob`. A path such as `.` does not show that name.
+        let mut dir = self.session.dir()?.to_owned();
+        if dir.extension().is_none_or(|it| it != "leveldb") {
+            dir = dir.canonicalize().unwrap_or(dir);
+        }
+        dir.set_extension("blob");
+        Ok(IndexedDb::read(store, Box::new(OsVfs), dir)?.map(Rc::new))
+    }
 }
 
 /// Returns the settings of `--merge-operator`, `--merge-delimiter` and `--trust-comparator`.
-pub(crate) fn read_settings(args: &Args) -> CliResult<ReadSettings> {
-    let delimiter = args.store.merge_delimiter.as_ref();
-    let delimiter = delimiter.map(|it| args.common.decode("--merge-delimiter", it)).transpose()?;
-    let reads_values = |verb| Command::of(verb).row().uses(GlobalOption::TrustComparator);
+pub(crate) fn read_settings(session: &Session) -> CliResult<ReadSettings> {
+    let Session { options, common, row, .. } = session;
+    let delimiter = options.merge_delimiter.as_ref();
+    let delimiter = delimiter.map(|it| common.decode("--merge-delimiter", it)).transpose()?;
     Ok(ReadSettings {
-        merge: MergeSettings { kind: args.store.merge_operator, delimiter },
-        doubts_comparators: !args.store.trust_comparator
-            && args.verb.as_ref().is_some_and(reads_values),
+        merge: MergeSettings { kind: options.merge_operator, delimiter },
+        doubts_comparators: !options.trust_comparator && row.uses(GlobalOption::TrustComparator),
         ..ReadSettings::default()
     })
 }
@@ -125,26 +129,6 @@ pub(crate) fn warn_of_values(settings: &ReadSettings, out: &mut Output) {
             out.warn(format_args!("read {} {what}", plural(count, "key")));
         }
     }
-}
-
-/// Opens the command's store, which must be foreign.
-pub(crate) fn open_store(args: &Args) -> CliResult<ForeignStore> {
-    let dir = args.store.dir()?;
-    Ok(waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, dir))?)
-}
-
-/// Reads the bookkeeping of the command's store, if that is a browser's IndexedDB.
-pub(crate) fn read_indexeddb(
-    args: &Args,
-    store: &ForeignStore,
-) -> CliResult<Option<Rc<IndexedDb>>> {
-    // The blobs of `NAME.leveldb` are in `NAME.blob`. A path such as `.` does not show that name.
-    let mut dir = args.store.dir()?.to_owned();
-    if dir.extension().is_none_or(|it| it != "leveldb") {
-        dir = dir.canonicalize().unwrap_or(dir);
-    }
-    dir.set_extension("blob");
-    Ok(IndexedDb::read(store, Box::new(OsVfs), dir)?.map(Rc::new))
 }
 
 /// Reads all of a store, with a progress bar.
@@ -191,7 +175,8 @@ type PairVisitor<'v> = dyn FnMut(&[u8], (&[u8], Attributes), &mut Output) -> Cli
 pub(crate) struct PairReader {
     pub(crate) store: ForeignStore,
     pub(crate) keyspace: Keyspace,
-    now_ms: u64,
+    /// The current time, in milliseconds since 1970.
+    pub(crate) now_ms: u64,
     reported: HashSet<Finding>,
     /// Counts the keys with merge operands, which are skipped, and the keys with wide columns,
     /// which are still visited.
@@ -201,17 +186,7 @@ pub(crate) struct PairReader {
 }
 
 impl PairReader {
-    /// A reader for the command's store, if it is a foreign one.
-    pub(crate) fn open(
-        args: &Args,
-        session: &Session,
-        out: &mut Output,
-    ) -> CliResult<Option<PairReader>> {
-        let Some(opened) = open(args, session, out)? else { return Ok(None) };
-        Ok(Some(PairReader::new(opened.store, (opened.keyspace, opened.now_ms))))
-    }
-
-    pub(crate) fn new(store: ForeignStore, (keyspace, now_ms): (Keyspace, u64)) -> PairReader {
+    fn new(store: ForeignStore, keyspace: Keyspace, now_ms: u64) -> PairReader {
         PairReader {
             store,
             keyspace,

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::cli::args::Verb;
-use crate::cli::{Args, CliResult, CommandError, Output, waiting};
+use super::Session;
+use crate::cli::args::StoreArgs;
+use crate::cli::args::command_table::UnknownKeyspace;
+use crate::cli::{CliResult, CommandError, Output, waiting};
 use crate::foreign::store::{ForeignStore, dialect_of};
 use crate::inspect::inventory::StoreView;
 use crate::runtime::Runtime;
@@ -13,56 +15,66 @@ use crate::vfs::os::OsVfs;
 use crate::{DEFAULT_NAME, Db, Error, Keyspace, Result};
 
 /// The keyspace of `--in`, created if it does not exist.
-pub(crate) fn keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
-    args.store.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.keyspace(name))
+pub(crate) fn keyspace(options: &StoreArgs, db: &Db) -> Result<Keyspace> {
+    options.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.keyspace(name))
 }
 
 /// The keyspace of `--in` for a command that writes no keys: it is never created, since the name may be misspelt.
-pub(crate) fn existing_keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
-    args.store.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.snapshot().keyspace(name))
+pub(crate) fn existing_keyspace(options: &StoreArgs, db: &Db) -> Result<Keyspace> {
+    options.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.snapshot().keyspace(name))
 }
 
 /// Calls [`check_keyspace_among`] with the names of an open store.
-pub(crate) fn check_keyspace(args: &Args, db: &Db, out: &mut Output) -> CliResult<()> {
-    if existing_keyspace(args, db).is_ok_and(|keyspace| keyspace == Keyspace::NONEXISTENT)
+pub(crate) fn check_keyspace(session: &Session, db: &Db, out: &mut Output) -> CliResult<()> {
+    let keyspace = existing_keyspace(&session.options, db);
+    if keyspace.is_ok_and(|keyspace| keyspace == Keyspace::NONEXISTENT)
         && let Ok(names) = db.snapshot().keyspace_names()
     {
-        check_keyspace_among(args, names.into_values(), out)?;
+        check_keyspace_among(session, names.into_values(), out)?;
     }
     Ok(())
 }
 
-/// Gives a hint if the keyspace of `--in` is not among `names`. It counts as empty, because a script may
-/// read before its first write. An export, a comparison and the like fail instead, because an empty
-/// result for a misspelt name would be costly.
-pub(crate) fn check_keyspace_among(
-    args: &Args,
+/// Calls [`check_keyspace_among`] with the server's names.
+#[cfg(all(feature = "server", unix))]
+pub(crate) fn check_served_keyspace(
+    session: &Session,
+    server: &mut super::ServedStore,
+    out: &mut Output,
+) -> CliResult<()> {
+    if session.options.keyspace.is_some()
+        && let Some(names) = server.keyspace_names()
+    {
+        check_keyspace_among(session, names, out)?;
+    }
+    Ok(())
+}
+
+/// Gives a hint or fails, as the command's row says, if the keyspace of `--in` is not among `names`.
+pub(super) fn check_keyspace_among(
+    session: &Session,
     names: impl IntoIterator<Item = String>,
     out: &mut Output,
 ) -> CliResult<()> {
-    let requested = args.store.keyspace.as_ref().filter(|name| name.parse::<Keyspace>().is_err());
-    let Some(requested) = requested else { return Ok(()) };
+    let requested = session.options.keyspace.as_ref();
+    let Some(requested) = requested.filter(|name| name.parse::<Keyspace>().is_err()) else {
+        return Ok(());
+    };
     let nearest = nearest(requested, names).unwrap_or_else(|| DEFAULT_NAME.to_owned());
     if nearest == *requested {
         return Ok(());
     }
 
     let what = format!("the store has no keyspace {requested}; the nearest name is {nearest}");
-    match &args.verb {
-        // BeachDB never writes to another engine's store, so the name can only be misspelt.
-        Some(Verb::Scan(_)) if out.source.engine.is_some() => {
-            return Err(CommandError::Usage(what));
-        }
-        Some(
-            Verb::Dump(_)
-            | Verb::Find(_)
-            | Verb::Diff(_)
-            | Verb::Rewind(_)
-            | Verb::Lsm(_)
-            | Verb::Compact { .. },
-        ) => return Err(CommandError::Usage(what)),
-        _ => out.hint(what),
+    let is_refused = match session.row.unknown_keyspace {
+        UnknownKeyspace::Empty => false,
+        UnknownKeyspace::IfNative => session.foreign_engine.is_some(),
+        UnknownKeyspace::Refused => true,
+    };
+    if is_refused {
+        return Err(CommandError::Usage(what));
     }
+    out.hint(what);
     Ok(())
 }
 
@@ -137,11 +149,12 @@ impl Catalog {
     /// Returns the keyspace of `--in` and the store's time, and passes the keyspace names to `out`.
     pub(crate) fn select_keyspace(
         self,
-        args: &Args,
+        session: &Session,
         out: &mut Output,
     ) -> CliResult<(Keyspace, u64)> {
-        Catalog::check_keyspace(args, &[&self], out)?;
-        let keyspace = args.store.keyspace.as_ref().map(|name| self.keyspace(name)).transpose()?;
+        Catalog::check_keyspace(session, &[&self], out)?;
+        let keyspace =
+            session.options.keyspace.as_ref().map(|name| self.keyspace(name)).transpose()?;
         out.data.keyspaces = self.names();
         Ok((keyspace.unwrap_or_default(), self.now_ms))
     }
@@ -154,12 +167,16 @@ impl Catalog {
     }
 
     /// Calls [`check_keyspace_among`] with the names of all these stores, unless none can be read.
-    pub(crate) fn check_keyspace(args: &Args, all: &[&Catalog], out: &mut Output) -> CliResult<()> {
+    pub(crate) fn check_keyspace(
+        session: &Session,
+        all: &[&Catalog],
+        out: &mut Output,
+    ) -> CliResult<()> {
         let readable: Vec<_> = all.iter().filter_map(|it| it.keyspaces.as_ref()).collect();
         if readable.is_empty() {
             return Ok(());
         }
-        check_keyspace_among(args, readable.into_iter().flat_map(BTreeMap::keys).cloned(), out)
+        check_keyspace_among(session, readable.into_iter().flat_map(BTreeMap::keys).cloned(), out)
     }
 
     /// The number of a keyspace. If its name cannot be read, only a number like `#2` is accepted.
@@ -182,16 +199,10 @@ impl Catalog {
     }
 }
 
-/// Returns the keyspace of `--in` and the store's time, for a command that reads the files
-/// directly. Also passes the keyspace names to `out`.
-pub(crate) fn catalog(args: &Args, dir: &Path, out: &mut Output) -> CliResult<(Keyspace, u64)> {
-    Catalog::load(dir)?.select_keyspace(args, out)
-}
-
 /// Refuses a record of `load` or `apply` that names another keyspace than `--in`. The command would
 /// otherwise overwrite keys outside the keyspace that the user has chosen.
-pub(crate) fn check_named_keyspace(args: &Args, named: Option<&str>) -> Result<(), String> {
-    match (named, &args.store.keyspace) {
+pub(crate) fn check_named_keyspace(session: &Session, named: Option<&str>) -> Result<(), String> {
+    match (named, &session.options.keyspace) {
         (Some(named), Some(selected)) if named != selected => Err(format!(
             "the input names the keyspace {named}, but --keyspace selects {selected}; leave out --keyspace, or give it to `dump` too"
         )),

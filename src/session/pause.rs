@@ -5,11 +5,11 @@
 //! the holder's process id from `LOCK`. Where the system reports that read, the store stays open
 //! through short pauses until another process wants it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::cli::{CliResult, waiting};
-use crate::session::Session;
+use crate::session::{Ending, Session};
 use crate::sys::streams::{AsStream, is_ready_within};
 #[cfg(target_os = "linux")]
 use crate::vfs::os::read_watch::ReadWatch;
@@ -22,8 +22,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The pauses of one input.
-pub(crate) struct Pauses {
-    session: Session,
+pub(crate) struct Pauses<'s> {
+    session: &'s Session,
     /// The length of the pause after which the store is released next. It doubles with each release.
     patience: Duration,
     /// Created in the first pause that needs it.
@@ -31,10 +31,10 @@ pub(crate) struct Pauses {
     watch: Option<ReadWatch>,
 }
 
-impl Pauses {
-    pub(crate) fn new(session: &Session) -> Pauses {
+impl<'s> Pauses<'s> {
+    pub(crate) fn new(session: &'s Session) -> Pauses<'s> {
         Pauses {
-            session: session.clone(),
+            session,
             patience: PAUSE_MIN,
             #[cfg(target_os = "linux")]
             watch: None,
@@ -48,24 +48,31 @@ impl Pauses {
         while !is_ready_within(input, PAUSE_MIN) {
             waited += PAUSE_MIN;
             // Locks that are requested from other machines cannot be noticed.
-            let Some((dir, is_local)) = self.session.open_dir() else { return Ok(false) };
+            let Some((dir, is_local)) = self.idle_store() else { return Ok(false) };
 
             let may_keep = is_local && waited < self.patience;
             let is_wanted = if may_keep { self.is_lock_wanted(&dir) } else { None };
             match is_wanted {
                 Some(false) => continue,
                 Some(true) => {
-                    self.session.release()?;
+                    self.session.close(Ending::Released)?;
                     waiting::let_others_retry();
                 }
                 None => {
-                    self.session.release()?;
+                    self.session.close(Ending::Released)?;
                     self.patience = PAUSE_MAX.min(2 * self.patience);
                 }
             }
             return Ok(false);
         }
         Ok(true)
+    }
+
+    /// Returns the directory of the open store, and whether it is on a local disk. Returns `None` while the
+    /// command works with the store, as a sorted load does until its input ends.
+    fn idle_store(&self) -> Option<(PathBuf, bool)> {
+        let local = self.session.local.try_borrow_mut().ok()?;
+        local.as_ref().map(|it| (it.dir().to_owned(), it.db().recovery().network.is_none()))
     }
 
     /// Whether another process has tried to lock the store, or `None` if that cannot be known.

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::Db;
-use crate::cli::args::Verb;
-use crate::cli::{Args, CliResult, CommandError, Output, waiting};
+use crate::cli::{CliResult, CommandError, Output, waiting};
 use crate::cluster::{AWAITS_SNAPSHOT, CUT_OFF, ClusterStatus, awaits_snapshot, is_member_store};
 use crate::server::cluster_client::query_status;
 use crate::server::{RespClient, RespValue};
@@ -36,13 +35,18 @@ pub(super) fn wait_for_member(dir: &Path, wait: Duration) -> Result<(), String> 
     Err(error.strip_prefix("STALE ").unwrap_or(&error).to_owned())
 }
 
-/// If `dir` belongs to a cluster member, waits up to `--wait` until it has every acknowledged write.
-/// Fails after that, unless `--allow-stale` is given. The output is then marked as stale.
-pub(crate) fn catch_up(args: &Args, dir: &Path, out: &mut Output) -> CliResult<()> {
+/// If `dir` belongs to a cluster member, waits up to `wait` until it has every acknowledged write.
+/// Fails after that, unless `allows_stale` is set. The output is then marked as stale.
+pub(super) fn catch_up(
+    dir: &Path,
+    wait: Duration,
+    allows_stale: bool,
+    out: &mut Output,
+) -> CliResult<()> {
     if !is_member_store(dir) {
         return Ok(());
     }
-    let Err(why) = wait_for_member(dir, args.store.wait) else { return Ok(()) };
+    let Err(why) = wait_for_member(dir, wait) else { return Ok(()) };
     let db = waiting::retry_while_moved(|| Db::open_read_only(dir));
     let dir = dir.display();
     if db.is_ok_and(|db| awaits_snapshot(&db)) {
@@ -50,10 +54,8 @@ pub(crate) fn catch_up(args: &Args, dir: &Path, out: &mut Output) -> CliResult<(
         return Err(CommandError::Vacuous(format!("{dir}: {AWAITS_SNAPSHOT}; {advice}")));
     }
 
-    // `find` lists the versions in this member's own files, like the dump programs.
-    let inspects_files = matches!(args.verb, Some(Verb::Find(_)));
     let what = format!("{dir} may lack recent writes of its cluster: {why}");
-    if !args.store.allow_stale && !inspects_files {
+    if !allows_stale {
         let advice = "use another member, or add --allow-stale to read what this one has";
         return Err(CommandError::Vacuous(format!("{what}; {advice}")));
     }

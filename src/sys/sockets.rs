@@ -1,4 +1,4 @@
-//! Options of sockets that the standard library cannot set.
+//! Operations on sockets that the standard library lacks.
 
 use std::os::fd::AsFd;
 use std::time::Duration;
@@ -28,4 +28,10 @@ pub fn keep_alive(socket: &impl AsFd, idle: Duration) {
         let _ = sockopt::set_tcp_keepintvl(socket, (idle / 3).max(Duration::from_secs(1)));
         let _ = sockopt::set_tcp_keepcnt(socket, 3);
     }
+}
+
+/// Makes every further send of a Unix socket's peer fail. On Linux, the bytes that have arrived can still be read.
+pub(crate) fn shut_input(socket: impl AsFd) {
+    // This fails only if the peer is gone, and then nothing more can arrive.
+    let _ = rustix::net::shutdown(socket, rustix::net::Shutdown::Read);
 }

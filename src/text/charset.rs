@@ -26,12 +26,12 @@ impl Charset {
     }
 }
 
+/// A file or a pipe that a command reads.
+pub(crate) type Input<'i> = Box<dyn BufRead + 'i>;
+
 /// Returns a reader that converts `input` from `charset` (UTF-8 by default) to UTF-8. A byte order
 /// mark overrides `charset`.
-pub(crate) fn utf8(
-    input: Box<dyn BufRead>,
-    charset: Option<Charset>,
-) -> io::Result<Box<dyn BufRead>> {
+pub(crate) fn utf8(input: Input<'_>, charset: Option<Charset>) -> io::Result<Input<'_>> {
     let mut input = read_past_mark(input)?;
     let mut encoding = charset.map_or(UTF_8, |charset| charset.0);
     if let Some((marked, mark_size)) = Encoding::for_bom(input.fill_buf()?) {
@@ -48,12 +48,12 @@ pub(crate) fn utf8(
 
 /// Reads all of `input` and converts it to UTF-8.
 #[cfg(all(feature = "server", unix))]
-pub(crate) fn read(input: impl Read + 'static) -> io::Result<String> {
+pub(crate) fn read(input: impl Read) -> io::Result<String> {
     io::read_to_string(utf8(Box::new(io::BufReader::new(input)), None)?)
 }
 
 /// Returns the same input, whose buffer now holds the whole byte order mark if there is one.
-pub(crate) fn read_past_mark(input: Box<dyn BufRead>) -> io::Result<Box<dyn BufRead>> {
+pub(crate) fn read_past_mark(input: Input<'_>) -> io::Result<Input<'_>> {
     // The longest mark has four bytes, and no mark contains a line feed.
     read_ahead(input, |head| head.len() >= 4 || head.contains(&b'\n'))
 }
@@ -61,9 +61,9 @@ pub(crate) fn read_past_mark(input: Box<dyn BufRead>) -> io::Result<Box<dyn BufR
 /// Returns the same input, whose buffer now satisfies `is_enough` or holds the rest of the input. A
 /// decision about the first bytes then does not depend on the sizes of the reads.
 pub(crate) fn read_ahead(
-    mut input: Box<dyn BufRead>,
+    mut input: Input<'_>,
     is_enough: impl Fn(&[u8]) -> bool,
-) -> io::Result<Box<dyn BufRead>> {
+) -> io::Result<Input<'_>> {
     if is_enough(input.fill_buf()?) {
         return Ok(input);
     }
@@ -83,8 +83,8 @@ pub(crate) fn read_ahead(
 
 /// A reader that converts to UTF-8, and fails on input that is invalid in its character set. The
 /// crate `encoding_rs_io` would silently replace such input with U+FFFD.
-struct Transcoded {
-    input: Box<dyn BufRead>,
+struct Transcoded<'i> {
+    input: Input<'i>,
     decoder: Decoder,
     text: Vec<u8>,
     /// The number of bytes of `text` that have been consumed.
@@ -92,7 +92,7 @@ struct Transcoded {
     is_over: bool,
 }
 
-impl BufRead for Transcoded {
+impl BufRead for Transcoded<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         while self.at == self.text.len() && !self.is_over {
             let bytes = self.input.fill_buf()?;
@@ -118,7 +118,7 @@ impl BufRead for Transcoded {
     }
 }
 
-impl Read for Transcoded {
+impl Read for Transcoded<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let size = self.fill_buf()?.read(out)?;
         self.consume(size);

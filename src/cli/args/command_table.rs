@@ -22,7 +22,7 @@ pub(crate) enum Command {
 }
 
 /// The properties of a [`Command`].
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Row {
     /// The words after `beach`. The name of a mode ends with its option.
     pub name: &'static str,
@@ -30,6 +30,7 @@ pub(crate) struct Row {
     pub access: Access,
     pub route: Route,
     pub foreign: Foreign,
+    pub unknown_keyspace: UnknownKeyspace,
     pub platform: Platform,
     pub if_closed: IfClosed,
     /// The global options that have an effect, besides `--db` and those that every command has.
@@ -71,6 +72,8 @@ pub(crate) enum Route {
     Request,
     /// It reads keys from the store's files. A cluster member first catches up with its leader.
     Snapshot,
+    /// It lists the versions in the store's files. A cluster member that cannot catch up only causes a warning.
+    Versions,
     /// It reads the store's files as they are.
     Files,
     /// It runs a dump program, which recognises other engines' files by itself.
@@ -86,6 +89,17 @@ pub(crate) enum Route {
 pub(crate) enum Foreign {
     AnyEngine,
     OwnEngine,
+}
+
+/// What a command does if `--in` names no keyspace of the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UnknownKeyspace {
+    /// The keyspace counts as empty, because a script may read before its first write.
+    Empty,
+    /// It counts as empty only in a BeachDB store, because no script writes to another engine's.
+    IfNative,
+    /// The command fails, because an empty result for a misspelt name would be costly.
+    Refused,
 }
 
 /// The platforms that have a command.
@@ -147,7 +161,7 @@ pub(crate) enum GlobalOption {
 impl Command {
     #[rustfmt::skip]
     pub(crate) const fn row(self) -> Row {
-        use self::{Access::*, Foreign::*, GlobalOption::*, Group::*, IfClosed::*, Platform::*, Route::*};
+        use self::{Access::*, Foreign::*, GlobalOption::*, Group::*, IfClosed::*, Platform::*, Route::*, UnknownKeyspace::*};
 
         const CREATES_KEYS: &[GlobalOption] = &[Keyspace, NoCreate, Wait, OldLogs, Enc];
         const CHANGES_KEYS: &[GlobalOption] = &[Keyspace, Wait, OldLogs, Enc];
@@ -158,67 +172,67 @@ impl Command {
         const SHOWS_KEYS: &[GlobalOption] = &[Enc, DecodeKeys];
         const DUMPS: &[GlobalOption] = &[Keyspace, Enc, Decode, DecodeKeys];
 
-        let (name, group, access, route, foreign, platform, if_closed, options): (_, _, _, _, _, _, _, &[_]) = match self {
-            Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CREATES_KEYS),
-            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Portable, Finishes, &[Keyspace, NoCreate, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc, Decode, DecodeKeys]),
-            Self::Del              => ("del",                  Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CHANGES_KEYS),
-            Self::DelDryRun        => ("del --dry-run",        Data,     Reads,    Snapshot, OwnEngine, Portable, Ends,     &[Keyspace, Wait, AllowStale, Enc, DecodeKeys]),
-            Self::Scan             => ("scan",                 Data,     Reads,    Snapshot, AnyEngine, Portable, Ends,     LISTS),
-            Self::Keys             => ("keys",                 Data,     Reads,    Snapshot, AnyEngine, Portable, Ends,     LISTS),
-            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Portable, Finishes, &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
-            Self::Ttl              => ("ttl",                  Data,     Reads,    Executor, OwnEngine, Portable, Finishes, &[Keyspace, Wait, AllowStale, Enc]),
-            Self::Expire           => ("expire",               Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CHANGES_KEYS),
-            Self::Rename           => ("rename",               Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CHANGES_KEYS),
-            Self::Incr             => ("incr",                 Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CREATES_KEYS),
-            Self::Keyspaces        => ("keyspaces",            Data,     Reads,    Snapshot, AnyEngine, Portable, Ends,     &[Wait, AllowStale]),
-            Self::KeyspacesDrop    => ("keyspaces --drop",     Data,     Destroys, Executor, OwnEngine, Portable, Finishes, LOCKS),
-            Self::KeyspacesSetName => ("keyspaces --set-name", Data,     Writes,   Lock,     OwnEngine, Portable, Finishes, LOCKS),
-            Self::Load             => ("load",                 Transfer, Destroys, Executor, OwnEngine, Portable, Finishes, IMPORTS),
-            Self::LoadSorted       => ("load --sorted",        Transfer, Destroys, Lock,     OwnEngine, Portable, Finishes, IMPORTS),
-            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Portable, Ends,     &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
-            Self::Apply            => ("apply",                Transfer, Destroys, Executor, OwnEngine, Portable, Stops,    IMPORTS),
-            Self::Changes          => ("changes",              Transfer, Reads,    Snapshot, OwnEngine, Portable, Ends,     &[Wait, AllowStale]),
-            Self::Stats            => ("stats",                Inspect,  Reads,    Files,    AnyEngine, Portable, Ends,     &[]),
-            Self::StatsWatch       => ("stats --watch",        Inspect,  Reads,    Request,  OwnEngine, Portable, Ends,     &[]),
-            Self::Lsm              => ("lsm",                  Inspect,  Reads,    Files,    AnyEngine, Portable, Ends,     &[Keyspace, Enc, DecodeKeys]),
-            Self::Du               => ("du",                   Inspect,  Reads,    Files,    AnyEngine, Portable, Ends,     SHOWS_KEYS),
-            Self::Find             => ("find",                 Inspect,  Reads,    Snapshot, AnyEngine, Portable, Ends,     SEARCHES),
-            Self::Diff             => ("diff",                 Inspect,  Reads,    NoStore,  AnyEngine, Portable, Stops,    LISTS),
-            Self::Explain          => ("explain",              Inspect,  Reads,    NoStore,  OwnEngine, Portable, Ends,     &[]),
-            Self::ExplainGet       => ("explain get",          Inspect,  Reads,    Request,  OwnEngine, Portable, Finishes, &[Keyspace, Wait, Enc]),
-            Self::Wal              => ("wal",                  Inspect,  Reads,    Program,  AnyEngine, Portable, Ends,     DUMPS),
-            Self::Sst              => ("sst",                  Inspect,  Reads,    Program,  AnyEngine, Portable, Ends,     DUMPS),
-            Self::Manifest         => ("manifest",             Inspect,  Reads,    Program,  AnyEngine, Portable, Ends,     DUMPS),
-            Self::Backup           => ("backup",               Maintain, Reads,    Snapshot, OwnEngine, Portable, Finishes, &[Wait, AllowStale]),
-            Self::Restore          => ("restore",              Maintain, Creates,  Lock,     OwnEngine, Portable, Finishes, &[]),
-            Self::Checkpoint       => ("checkpoint",           Maintain, Reads,    Snapshot, OwnEngine, Portable, Finishes, &[Wait, AllowStale]),
-            Self::Rewind           => ("rewind",               Maintain, Reads,    Snapshot, OwnEngine, Portable, Stops,    &[Keyspace, Wait, AllowStale, Enc]),
-            Self::RewindApply      => ("rewind --apply",       Maintain, Destroys, Request,  OwnEngine, Portable, Finishes, CHANGES_KEYS),
-            Self::Check            => ("check",                Maintain, Reads,    Files,    AnyEngine, Portable, Finishes, SHOWS_KEYS),
-            Self::CheckCoverage    => ("check --coverage",     Maintain, Reads,    Files,    OwnEngine, Portable, Finishes, SHOWS_KEYS),
-            Self::Repair           => ("repair",               Maintain, Reads,    Files,    OwnEngine, Portable, Finishes, &[Wait, Enc, DecodeKeys]),
-            Self::Flush            => ("flush",                Maintain, Writes,   Request,  OwnEngine, Portable, Finishes, LOCKS),
-            Self::Compact          => ("compact",              Maintain, Destroys, Request,  OwnEngine, Portable, Finishes, CHANGES_KEYS),
-            Self::Config           => ("config",               Maintain, Writes,   Request,  OwnEngine, Portable, Finishes, &[NoCreate, Wait]),
-            Self::Serve            => ("serve",                Server,   Writes,   Lock,     OwnEngine, UnixOnly, Stops,    &[NoCreate, Wait, OldLogs]),
-            Self::ClusterInit      => ("cluster init",         Server,   Writes,   Lock,     OwnEngine, UnixOnly, Finishes, &[NoCreate, Wait, OldLogs]),
-            Self::ClusterStatus    => ("cluster status",       Server,   Reads,    Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
-            Self::ClusterAdd       => ("cluster add",          Server,   Reads,    Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
-            Self::ClusterPromote   => ("cluster promote",      Server,   Writes,   Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
-            Self::ClusterTransfer  => ("cluster transfer",     Server,   Writes,   Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
-            Self::ClusterRemove    => ("cluster remove",       Server,   Destroys, Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
-            Self::ClusterRecover   => ("cluster recover",      Server,   Destroys, Lock,     OwnEngine, UnixOnly, Finishes, LOCKS),
-            Self::ClusterDemo      => ("cluster demo",         Server,   Reads,    NoStore,  OwnEngine, UnixOnly, Stops,    &[]),
-            Self::User             => ("user",                 Server,   Reads,    NoStore,  OwnEngine, UnixOnly, Finishes, &[Enc]),
-            Self::Cert             => ("cert",                 Server,   Reads,    NoStore,  OwnEngine, UnixOnly, Finishes, &[]),
-            Self::Tour             => ("tour",                 Learn,    Reads,    NoStore,  OwnEngine, Portable, Stops,    &[]),
-            Self::Play             => ("play",                 Learn,    Reads,    NoStore,  OwnEngine, UnixOnly, Stops,    &[]),
-            Self::Bench            => ("bench",                Learn,    Creates,  Lock,     OwnEngine, Portable, Stops,    &[Wait]),
-            Self::Help             => ("help",                 Learn,    Reads,    NoStore,  OwnEngine, Portable, Ends,     &[]),
-            Self::Man              => ("man",                  Learn,    Reads,    NoStore,  OwnEngine, Portable, Finishes, &[]),
-            Self::Completions      => ("completions",          Learn,    Reads,    NoStore,  OwnEngine, Portable, Ends,     &[]),
+        let (name, group, access, route, foreign, unknown_keyspace, platform, if_closed, options): (_, _, _, _, _, _, _, _, &[_]) = match self {
+            Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CREATES_KEYS),
+            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Empty,    Portable, Finishes, &[Keyspace, NoCreate, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc, Decode, DecodeKeys]),
+            Self::Del              => ("del",                  Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CHANGES_KEYS),
+            Self::DelDryRun        => ("del --dry-run",        Data,     Reads,    Snapshot, OwnEngine, Empty,    Portable, Ends,     &[Keyspace, Wait, AllowStale, Enc, DecodeKeys]),
+            Self::Scan             => ("scan",                 Data,     Reads,    Snapshot, AnyEngine, IfNative, Portable, Ends,     LISTS),
+            Self::Keys             => ("keys",                 Data,     Reads,    Snapshot, AnyEngine, IfNative, Portable, Ends,     LISTS),
+            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Empty,    Portable, Finishes, &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
+            Self::Ttl              => ("ttl",                  Data,     Reads,    Executor, OwnEngine, Empty,    Portable, Finishes, &[Keyspace, Wait, AllowStale, Enc]),
+            Self::Expire           => ("expire",               Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CHANGES_KEYS),
+            Self::Rename           => ("rename",               Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CHANGES_KEYS),
+            Self::Incr             => ("incr",                 Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CREATES_KEYS),
+            Self::Keyspaces        => ("keyspaces",            Data,     Reads,    Snapshot, AnyEngine, Empty,    Portable, Ends,     &[Wait, AllowStale]),
+            Self::KeyspacesDrop    => ("keyspaces --drop",     Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, LOCKS),
+            Self::KeyspacesSetName => ("keyspaces --set-name", Data,     Writes,   Lock,     OwnEngine, Empty,    Portable, Finishes, LOCKS),
+            Self::Load             => ("load",                 Transfer, Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, IMPORTS),
+            Self::LoadSorted       => ("load --sorted",        Transfer, Destroys, Lock,     OwnEngine, Empty,    Portable, Finishes, IMPORTS),
+            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Refused,  Portable, Ends,     &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
+            Self::Apply            => ("apply",                Transfer, Destroys, Executor, OwnEngine, Empty,    Portable, Stops,    IMPORTS),
+            Self::Changes          => ("changes",              Transfer, Reads,    Snapshot, OwnEngine, Empty,    Portable, Ends,     &[Wait, AllowStale]),
+            Self::Stats            => ("stats",                Inspect,  Reads,    Files,    AnyEngine, Empty,    Portable, Ends,     &[]),
+            Self::StatsWatch       => ("stats --watch",        Inspect,  Reads,    Request,  OwnEngine, Empty,    Portable, Ends,     &[]),
+            Self::Lsm              => ("lsm",                  Inspect,  Reads,    Files,    AnyEngine, Refused,  Portable, Ends,     &[Keyspace, Enc, DecodeKeys]),
+            Self::Du               => ("du",                   Inspect,  Reads,    Files,    AnyEngine, Empty,    Portable, Ends,     SHOWS_KEYS),
+            Self::Find             => ("find",                 Inspect,  Reads,    Versions, AnyEngine, Refused,  Portable, Ends,     SEARCHES),
+            Self::Diff             => ("diff",                 Inspect,  Reads,    NoStore,  AnyEngine, Refused,  Portable, Stops,    LISTS),
+            Self::Explain          => ("explain",              Inspect,  Reads,    NoStore,  OwnEngine, Empty,    Portable, Ends,     &[]),
+            Self::ExplainGet       => ("explain get",          Inspect,  Reads,    Request,  OwnEngine, Empty,    Portable, Finishes, &[Keyspace, Wait, Enc]),
+            Self::Wal              => ("wal",                  Inspect,  Reads,    Program,  AnyEngine, Empty,    Portable, Ends,     DUMPS),
+            Self::Sst              => ("sst",                  Inspect,  Reads,    Program,  AnyEngine, Empty,    Portable, Ends,     DUMPS),
+            Self::Manifest         => ("manifest",             Inspect,  Reads,    Program,  AnyEngine, Empty,    Portable, Ends,     DUMPS),
+            Self::Backup           => ("backup",               Maintain, Reads,    Snapshot, OwnEngine, Empty,    Portable, Finishes, &[Wait, AllowStale]),
+            Self::Restore          => ("restore",              Maintain, Creates,  Lock,     OwnEngine, Empty,    Portable, Finishes, &[]),
+            Self::Checkpoint       => ("checkpoint",           Maintain, Reads,    Snapshot, OwnEngine, Empty,    Portable, Finishes, &[Wait, AllowStale]),
+            Self::Rewind           => ("rewind",               Maintain, Reads,    Snapshot, OwnEngine, Refused,  Portable, Stops,    &[Keyspace, Wait, AllowStale, Enc]),
+            Self::RewindApply      => ("rewind --apply",       Maintain, Destroys, Request,  OwnEngine, Refused,  Portable, Finishes, CHANGES_KEYS),
+            Self::Check            => ("check",                Maintain, Reads,    Files,    AnyEngine, Empty,    Portable, Finishes, SHOWS_KEYS),
+            Self::CheckCoverage    => ("check --coverage",     Maintain, Reads,    Files,    OwnEngine, Empty,    Portable, Finishes, SHOWS_KEYS),
+            Self::Repair           => ("repair",               Maintain, Reads,    Files,    OwnEngine, Empty,    Portable, Finishes, &[Wait, Enc, DecodeKeys]),
+            Self::Flush            => ("flush",                Maintain, Writes,   Request,  OwnEngine, Empty,    Portable, Finishes, LOCKS),
+            Self::Compact          => ("compact",              Maintain, Destroys, Request,  OwnEngine, Refused,  Portable, Finishes, CHANGES_KEYS),
+            Self::Config           => ("config",               Maintain, Writes,   Request,  OwnEngine, Empty,    Portable, Finishes, &[NoCreate, Wait]),
+            Self::Serve            => ("serve",                Server,   Writes,   Lock,     OwnEngine, Empty,    UnixOnly, Stops,    &[NoCreate, Wait, OldLogs]),
+            Self::ClusterInit      => ("cluster init",         Server,   Writes,   Lock,     OwnEngine, Empty,    UnixOnly, Finishes, &[NoCreate, Wait, OldLogs]),
+            Self::ClusterStatus    => ("cluster status",       Server,   Reads,    Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
+            Self::ClusterAdd       => ("cluster add",          Server,   Reads,    Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
+            Self::ClusterPromote   => ("cluster promote",      Server,   Writes,   Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
+            Self::ClusterTransfer  => ("cluster transfer",     Server,   Writes,   Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
+            Self::ClusterRemove    => ("cluster remove",       Server,   Destroys, Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
+            Self::ClusterRecover   => ("cluster recover",      Server,   Destroys, Lock,     OwnEngine, Empty,    UnixOnly, Finishes, LOCKS),
+            Self::ClusterDemo      => ("cluster demo",         Server,   Reads,    NoStore,  OwnEngine, Empty,    UnixOnly, Stops,    &[]),
+            Self::User             => ("user",                 Server,   Reads,    NoStore,  OwnEngine, Empty,    UnixOnly, Finishes, &[Enc]),
+            Self::Cert             => ("cert",                 Server,   Reads,    NoStore,  OwnEngine, Empty,    UnixOnly, Finishes, &[]),
+            Self::Tour             => ("tour",                 Learn,    Reads,    NoStore,  OwnEngine, Empty,    Portable, Stops,    &[]),
+            Self::Play             => ("play",                 Learn,    Reads,    NoStore,  OwnEngine, Empty,    UnixOnly, Stops,    &[]),
+            Self::Bench            => ("bench",                Learn,    Creates,  Lock,     OwnEngine, Empty,    Portable, Stops,    &[Wait]),
+            Self::Help             => ("help",                 Learn,    Reads,    NoStore,  OwnEngine, Empty,    Portable, Ends,     &[]),
+            Self::Man              => ("man",                  Learn,    Reads,    NoStore,  OwnEngine, Empty,    Portable, Finishes, &[]),
+            Self::Completions      => ("completions",          Learn,    Reads,    NoStore,  OwnEngine, Empty,    Portable, Ends,     &[]),
         };
-        Row { name, group, access, route, foreign, platform, if_closed, options }
+        Row { name, group, access, route, foreign, unknown_keyspace, platform, if_closed, options }
     }
 
     /// Returns the command that a parsed command line runs.

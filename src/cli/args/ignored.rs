@@ -5,7 +5,7 @@ use std::env;
 use clap::ArgMatches;
 use strum::VariantArray as _;
 
-use super::{Args, Common, DEFAULT_WAIT, ExplainArgs, Verb, groups};
+use super::{Args, Common, DEFAULT_WAIT, ExplainArgs, StoreArgs, Verb, groups};
 use crate::cli::args::command_table::{Access, Command, GlobalOption, Route};
 use crate::cli::{Decoder, ValueDecoder};
 use crate::inspect::Code;
@@ -54,29 +54,26 @@ impl Common {
     }
 }
 
-impl Args {
+impl StoreArgs {
     /// Whether the command line gives an option a value that differs from the default, and from the
     /// value in the environment.
     pub(crate) fn gives(&self, option: GlobalOption) -> bool {
-        let store = &self.store;
         match option {
-            GlobalOption::Db => store
+            GlobalOption::Db => self
                 .db
                 .as_ref()
                 .is_some_and(|dir| env::var_os("BEACH_DB").is_none_or(|it| it != *dir)),
-            GlobalOption::OldLogs => store.old_logs.is_some_and(|size| {
+            GlobalOption::OldLogs => self.old_logs.is_some_and(|size| {
                 env::var("BEACH_OLD_LOGS").ok().is_none_or(|it| parse_size(&it) != Ok(size))
             }),
-            GlobalOption::Keyspace => store.keyspace.is_some(),
-            GlobalOption::NoCreate => store.no_create,
-            GlobalOption::AllowStale => store.allow_stale,
-            GlobalOption::Wait => store.wait != DEFAULT_WAIT,
-            GlobalOption::MergeOperator => store.merge_operator.is_some(),
-            GlobalOption::MergeDelimiter => store.merge_delimiter.is_some(),
-            GlobalOption::TrustComparator => store.trust_comparator,
-            GlobalOption::Enc | GlobalOption::Decode | GlobalOption::DecodeKeys => {
-                self.common.gives(option)
-            }
+            GlobalOption::Keyspace => self.keyspace.is_some(),
+            GlobalOption::NoCreate => self.no_create,
+            GlobalOption::AllowStale => self.allow_stale,
+            GlobalOption::Wait => self.wait != DEFAULT_WAIT,
+            GlobalOption::MergeOperator => self.merge_operator.is_some(),
+            GlobalOption::MergeDelimiter => self.merge_delimiter.is_some(),
+            GlobalOption::TrustComparator => self.trust_comparator,
+            GlobalOption::Enc | GlobalOption::Decode | GlobalOption::DecodeKeys => false,
         }
     }
 }
@@ -84,7 +81,10 @@ impl Args {
 /// Returns the options that a command of `beach` ignores, whatever its store.
 pub(super) fn of_command(args: &Args) -> Vec<IgnoredOption> {
     let Some(verb) = &args.verb else { return Vec::new() };
-    let given = GlobalOption::VARIANTS.iter().copied().filter(|option| args.gives(*option));
+    let given = GlobalOption::VARIANTS
+        .iter()
+        .copied()
+        .filter(|it| args.store.gives(*it) || args.common.gives(*it));
     let ignored = given.filter(|option| is_ignored(*option, verb, &args.common));
     ignored.map(|option| IgnoredOption::new(option, context(option, verb))).collect()
 }
@@ -151,14 +151,6 @@ fn context(option: GlobalOption, verb: &Verb) -> String {
         }
         _ => format!("on `{name}`"),
     }
-}
-
-/// Returns the merge options that were given, for a command that reads only BeachDB stores.
-pub(crate) fn of_native_store(args: &Args) -> impl Iterator<Item = IgnoredOption> {
-    let options =
-        [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter, GlobalOption::TrustComparator];
-    let given = options.into_iter().filter(|option| args.gives(*option));
-    given.map(|option| IgnoredOption::new(option, "on a BeachDB store"))
 }
 
 /// Returns the options that the command at `path` of another program ignores.

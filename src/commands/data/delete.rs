@@ -15,9 +15,9 @@ use crate::inspect::is_one_key;
 use crate::inspect::rewind::only_range_delete;
 use crate::inspect::wal_history::WalHistory;
 use crate::operation::Operation;
-use crate::session::executor::{IfMissing, Outcome, with_executor};
-use crate::session::pairs::PairSource;
-use crate::session::{self, Catalog, Session};
+use crate::session::executor::{Outcome, with_executor};
+use crate::session::pairs::PairSource as _;
+use crate::session::{Catalog, IfMissing, Session};
 use crate::shell_command::ShellCommand;
 use crate::text::glob;
 use crate::vfs::os::OsVfs;
@@ -55,15 +55,14 @@ pub(crate) fn del(
 ) -> CliResult {
     let selection = Selection::of(args, options, session, out)?;
     if options.dry_run {
-        return list(args, &selection, session, out);
+        return list(&selection, session, out);
     }
     if let Selection::Keys { keys, old: Some(old) } = &selection
         && let [key] = &keys[..]
     {
         let expect = Operation::Expect(None, key.clone(), Some(old.clone()));
         let operations = vec![expect, Operation::Delete(None, key.clone())];
-        let (outcome, seq) =
-            kv::write(args, operations, IfMissing::Fail, options.no_sync, session, out)?;
+        let (outcome, seq) = kv::write(operations, IfMissing::Fail, options.no_sync, session, out)?;
         return end_conditional(
             key,
             /* had_value */ true,
@@ -77,8 +76,9 @@ pub(crate) fn del(
     let mut before = None;
     let mut after = None;
     let mut seq = None;
+    let mut is_served = false;
     let outcome =
-        with_executor(args, session, IfMissing::Fail, options.no_sync, out, |executor, out| {
+        with_executor(session, IfMissing::Fail, options.no_sync, out, |executor, out| {
             if has_hint {
                 before = executor.local_seqno(out)?;
             }
@@ -88,6 +88,7 @@ pub(crate) fn del(
                 after = executor.local_seqno(out)?;
             }
             seq = executor.seqno_for_summary(out)?;
+            is_served = executor.has_used_server();
             Ok(outcome)
         })?;
 
@@ -97,7 +98,7 @@ pub(crate) fn del(
     };
     if has_hint {
         let window = before.zip(after).map(|(before, after)| before.plus(1)..=after);
-        print_hint(args, &selection, count, window, out)?;
+        print_hint(args, &selection, count, window, is_served, out)?;
     }
     let deleted = if matches!(selection, Selection::Pattern(_)) { count } else { None };
     out.end(Status::Done, fields!(seq, deleted))
@@ -192,9 +193,9 @@ fn safe_pattern(args: &Args, pattern: &OsStr, out: &Output) -> CliResult<Vec<u8>
 }
 
 /// Lists the keys that `del` would delete now.
-fn list(args: &Args, selection: &Selection, session: &Session, out: &mut Output) -> CliResult {
-    let mut source = PairSource::open(args, session, out)?;
-    let keyspace = source.selected_keyspace(args)?;
+fn list(selection: &Selection, session: &Session, out: &mut Output) -> CliResult {
+    let mut source = session.native().pairs(out)?;
+    let keyspace = source.selected_keyspace()?;
     let mut old = None;
     let mut pattern = None;
     let ranges = match selection {
@@ -241,6 +242,7 @@ fn print_hint(
     selection: &Selection,
     count: Option<u64>,
     window: Option<RangeInclusive<SeqNo>>,
+    is_served: bool,
     out: &mut Output,
 ) -> CliResult<()> {
     if let Selection::Range(range) = selection
@@ -283,7 +285,6 @@ fn print_hint(
     };
 
     // The delete is durable, so a failure to find it must not fail the command.
-    let is_served = session::is_served(args.store.dir()?);
     let Ok(Some(seqnos)) = seqnos_of_delete(args, selection, count, window, is_served) else {
         out.hint(format_args!(
             "{deleted}; to restore them, look the delete up with `find`, and use `rewind --undo-delete`"

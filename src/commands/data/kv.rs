@@ -10,9 +10,10 @@ use crate::cli::{
 use crate::commands::input;
 use crate::inspect::utc;
 use crate::operation::{Operation, Record};
-use crate::session::executor::{self, IfMissing, Outcome, with_executor};
+use crate::session::executor::{Outcome, with_executor};
 use crate::session::foreign::PairReader;
-use crate::session::{self, Reader, Session};
+use crate::session::native::NativeStore;
+use crate::session::{self, IfMissing, Session, Store};
 use crate::{Attributes, Error, SeqNo, VALUE_SIZE_MAX, bulk};
 
 /// Returns the value for `put`, from the command line or a file.
@@ -53,14 +54,13 @@ pub(super) fn expected_value(
 
 /// Runs a command's operations as one transaction. Also returns the sequence number for its summary.
 pub(super) fn write(
-    args: &Args,
     operations: Vec<Operation>,
     if_missing: IfMissing,
     no_sync: bool,
     session: &Session,
     out: &mut Output,
 ) -> CliResult<(Outcome, Option<SeqNo>)> {
-    with_executor(args, session, if_missing, no_sync, out, |executor, out| {
+    with_executor(session, if_missing, no_sync, out, |executor, out| {
         let outcome = executor.transact(operations, out)?;
         if matches!(outcome, Outcome::Unmet | Outcome::Written(Some(0))) {
             executor.check_keyspace(out)?;
@@ -95,7 +95,7 @@ pub(crate) fn put(
     let record = Record { key: key.clone(), value, ..Record::default() };
     operations.push(Operation::Put(record, options.ttl));
 
-    let (outcome, seq) = write(args, operations, IfMissing::Create, options.no_sync, session, out)?;
+    let (outcome, seq) = write(operations, IfMissing::Create, options.no_sync, session, out)?;
     if is_conditional {
         return end_conditional(&key, had_value, matches!(outcome, Outcome::Written(_)), seq, out);
     }
@@ -133,7 +133,7 @@ pub(crate) fn incr(
         expires_ms: None,
     };
     let operations = vec![increment];
-    let (outcome, seq) = write(args, operations, IfMissing::Create, options.no_sync, session, out)?;
+    let (outcome, seq) = write(operations, IfMissing::Create, options.no_sync, session, out)?;
     let Outcome::Written(Some(value)) = outcome else {
         let why = std::io::Error::other("the reply has no sum");
         return Err(CommandError::trying("increment the key")(why));
@@ -145,8 +145,7 @@ pub(crate) fn incr(
 /// Prints how long until a key expires, in the form that `expire` takes.
 pub(crate) fn ttl(args: &Args, key: &OsStr, session: &Session, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
-    let reader = session.reader(args, out)?;
-    let found = executor::look_up(args, session, reader, std::slice::from_ref(&key), out)?;
+    let found = session.native().look_up(std::slice::from_ref(&key), out)?;
     let Some((_, attributes)) = found.values.into_iter().next().flatten() else {
         print_absent(&key, out)?;
         return out.end(Status::Negative, fields!(found: false));
@@ -165,7 +164,7 @@ pub(crate) fn expire(
 ) -> CliResult {
     let key = key_to_write(args, "KEY", &options.key)?;
     let operations = vec![Operation::Expire { key: key.clone(), ttl: options.ttl.0 }];
-    match write(args, operations, IfMissing::Fail, /* no_sync */ false, session, out)? {
+    match write(operations, IfMissing::Fail, /* no_sync */ false, session, out)? {
         (Outcome::Written(Some(1)), seq) => out.end(Status::Done, fields!(seq, written: true)),
         (_, seq) => end_absent(&key, seq, out),
     }
@@ -182,7 +181,7 @@ pub(crate) fn rename(
     let new = key_to_write(args, "NEW", &options.new)?;
     let rename =
         Operation::Rename { old: old.clone(), new: new.clone(), if_absent: options.if_absent };
-    match write(args, vec![rename], IfMissing::Fail, /* no_sync */ false, session, out)? {
+    match write(vec![rename], IfMissing::Fail, /* no_sync */ false, session, out)? {
         (Outcome::Unmet, seq) => end_absent(&old, seq, out),
         (Outcome::Written(moved), seq) => {
             end_conditional(&new, /* had_value */ false, moved != Some(0), seq, out)
@@ -253,8 +252,9 @@ fn look_up(
         }
     };
 
-    let status = match session.reader(args, out)? {
-        Reader::Foreign(mut reader) => {
+    let status = match session.store() {
+        Store::Foreign(files) => {
+            let mut reader = files.open(out)?;
             reader.prepare_lookups(&mut keys, out)?;
             for key in &keys {
                 look_up_foreign(&mut reader, key, get, &mut print, out)?;
@@ -264,12 +264,12 @@ fn look_up(
             }
             reader.end(out)?
         }
-        reader => {
-            let values = match executor::look_up(args, session, reader, &keys, out) {
+        Store::Native(store) => {
+            let values = match store.look_up(&keys, out) {
                 Err(CommandError::Engine(Error::NoStore { .. }))
                     if default.is_some() && !args.store.no_create =>
                 {
-                    read_if_created(args, session, &keys, out)?
+                    read_if_created(args, store, &keys, out)?
                 }
                 found => found?.values,
             };
@@ -324,7 +324,7 @@ type FoundValue = Option<(Vec<u8>, Attributes)>;
 /// Reads keys from a directory that had no store. All of them are absent if it awaits its first write.
 fn read_if_created(
     args: &Args,
-    session: &Session,
+    store: NativeStore<'_>,
     keys: &[Vec<u8>],
     out: &mut Output,
 ) -> CliResult<Vec<FoundValue>> {
@@ -332,7 +332,7 @@ fn read_if_created(
         return Ok(vec![None; keys.len()]);
     }
     // Another process may have just finished creating the store. Otherwise this fails again.
-    Ok(executor::look_up(args, session, Reader::Local, keys, out)?.values)
+    Ok(store.look_up(keys, out)?.values)
 }
 
 fn print_value(

@@ -1,6 +1,7 @@
 //! The record view of `scan` and `find`, which shows a browser's IndexedDB as a web page sees it.
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::rc::Rc;
 
 use serde::Serialize;
@@ -17,9 +18,9 @@ use crate::foreign::chromium::browser_storage::{self, DecodedJson};
 use crate::foreign::chromium::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};
 use crate::inspect::find::{FindItem, FindTotals, KeyQuery, VersionFate, find_first};
 use crate::inspect::versions::KeyVersion;
-use crate::session::foreign::{self, PairReader};
-use crate::session::pairs::PairSource;
-use crate::session::{Catalog, Session, nearest};
+use crate::session::foreign::{ForeignFiles, PairReader};
+use crate::session::native::NativeStore;
+use crate::session::nearest;
 use crate::text::{glob, json};
 use crate::{KeyInterval, Keyspace};
 
@@ -36,7 +37,7 @@ impl RecordView {
     /// `--decode chromium` on a terminal, unless another option refers to the stored rows.
     pub(crate) fn open(
         args: &Args,
-        session: &Session,
+        files: ForeignFiles<'_>,
         is_requested: bool,
         needs_rows: bool,
         out: &mut Output,
@@ -48,26 +49,34 @@ impl RecordView {
             && !out.is_json()
             && !needs_rows;
 
-        if session.is_foreign() && (is_requested || is_default) {
-            let store = foreign::open_store(args)?;
-            if let Some(db) = foreign::read_indexeddb(args, &store)? {
-                let object_store = args.store.keyspace.clone();
-                check_object_store(&db, object_store.as_deref())?;
-                let chosen = (Keyspace::DEFAULT, Catalog::of_foreign(&store).now_ms);
-                let reader = PairReader::new(store.indexeddb_records(), chosen);
-                return Ok(Some(RecordView { reader, db, object_store }));
-            }
+        if (is_requested || is_default)
+            && let Some((reader, db)) = files.open_indexeddb()?
+        {
+            let object_store = args.store.keyspace.clone();
+            check_object_store(&db, object_store.as_deref())?;
+            return Ok(Some(RecordView { reader, db, object_store }));
         }
 
         if is_requested {
-            // The error for a path that is no store at all is more helpful.
-            PairSource::open(args, session, out)?;
-            return Err(CommandError::Usage(format!(
-                "--records needs a browser's IndexedDB, but {} is not one; for local storage and session storage, use --decode chromium",
-                args.store.dir()?.display()
-            )));
+            files.open(out)?;
+            return Err(no_indexeddb_error(args.store.dir()?));
         }
         Ok(None)
+    }
+
+    /// Fails if `--records` is given for a BeachDB store.
+    pub(crate) fn refuse(
+        args: &Args,
+        store: NativeStore<'_>,
+        is_requested: bool,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        if !is_requested {
+            return Ok(());
+        }
+        // The error for a path that is no store at all is more helpful.
+        store.pairs(out)?;
+        Err(no_indexeddb_error(args.store.dir()?))
     }
 
     /// Lists the committed records.
@@ -205,6 +214,13 @@ impl RecordView {
 
 /// Receives a record's row, and returns whether to continue.
 type RecordVisitor<'v> = dyn FnMut(RowKey<'_>, &[u8], &mut Output) -> CliResult<bool> + 'v;
+
+fn no_indexeddb_error(dir: &Path) -> CommandError {
+    CommandError::Usage(format!(
+        "--records needs a browser's IndexedDB, but {} is not one; for local storage and session storage, use --decode chromium",
+        dir.display()
+    ))
+}
 
 /// Fails if no database has an object store of this name. A name like `#2` stands for a lost one.
 fn check_object_store(db: &IndexedDb, name: Option<&str>) -> CliResult<()> {

@@ -15,12 +15,12 @@ use crate::cluster::record::RaftRecord;
 use crate::dump::raft_log;
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
+use crate::session::foreign::ForeignFiles;
+use crate::session::native::{ListedPairs, NativeStore};
 use crate::session::pairs::PairSource;
-#[cfg(all(feature = "server", unix))]
-use crate::session::remote::RemoteStore;
-use crate::session::{self, Session};
+use crate::session::{Session, Store};
 use crate::text::expiry;
-use crate::{Attributes, Cursor, KeyInterval, Listing, ReadPlan};
+use crate::{Attributes, Cursor, KeyInterval, Listing};
 use level::Level;
 
 /// The keys that show whether a store is a Raft log.
@@ -37,104 +37,98 @@ pub(crate) fn scan(
     out: &mut Output,
 ) -> CliResult {
     let filter = KeyFilter::new(&args.common, &options.keys)?;
-    let range = filter.range.clone();
-    range::hint_if_empty(&range, out);
+    range::hint_if_empty(&filter.range, out);
     let level = Level::of(&args.common, options)?;
-    let needs_rows =
-        options.ttl || options.keys.range.from.is_some() || options.keys.range.to.is_some();
-    if let Some(view) = RecordView::open(args, session, options.records, needs_rows, out)? {
-        return view.scan(args, options, out);
+    let printer = Printer::new(args, options, filter, level);
+    match session.store() {
+        Store::Native(store) => scan_native(store, printer, out),
+        Store::Foreign(files) => scan_foreign(files, printer, out),
     }
+}
 
-    let mut printer = Printer::new(args, options, filter, level);
+fn scan_native(store: NativeStore<'_>, mut printer: Printer<'_>, out: &mut Output) -> CliResult {
+    let Printer { args, options, .. } = printer;
+    RecordView::refuse(args, store, options.records, out)?;
+
     // With a pattern, any number of pairs may come before the last match.
     let count = options
         .limit
         .filter(|_| printer.filter.is_only_a_range())
         .and_then(|it| it.try_into().ok());
-    let listing = range::listing(&range, count.unwrap_or(usize::MAX), options.reverse);
+    let range = printer.filter.range.clone();
     let is_export =
         count.is_none() && range == KeyInterval::default() && args.store.keyspace.is_none();
-    let is_plannable =
-        !is_export && printer.level.is_none() && !session.is_foreign() && !range::is_empty(&range);
-    if is_plannable {
-        return scan_listing(args, listing, printer, session, out);
+    if !is_export && printer.level.is_none() && !range::is_empty(&range) {
+        let listing = range::listing(&range, count.unwrap_or(usize::MAX), options.reverse);
+        return scan_listing(store, listing, printer, out);
     }
 
-    let mut source = PairSource::open(args, session, out)?;
-    if session.is_foreign() {
-        hint_at_other_families(args, out);
-    }
+    let mut pairs = store.pairs(out)?;
     #[cfg(all(feature = "server", unix))]
-    if let PairSource::Native(db, _) = &source {
-        printer.shows_entries = printer.may_show_entries() && crate::cluster::is_raft_log(db);
+    if printer.may_show_entries() {
+        printer.shows_entries = crate::cluster::is_raft_log(&pairs.db);
     }
-    if let PairSource::Foreign(reader) = &source {
-        let has_expiry = reader.store.has_ttl(reader.keyspace);
-        printer.shows_expiry |= has_expiry && out.is_terminal() && !options.null;
-    }
-
-    let keyspace = source.selected_keyspace(args)?;
-    if let PairSource::Native(db, snapshot) = &source
-        && printer.level.is_some()
-        && !range::is_empty(&range)
-    {
-        let cursor = Level::start(snapshot, keyspace, &range, options.reverse)?;
-        printer.print_level(cursor, db.ahead_ms(), out)?;
+    if printer.level.is_some() && !range::is_empty(&range) {
+        let cursor =
+            Level::start(&pairs.snapshot, pairs.selected_keyspace()?, &range, options.reverse)?;
+        printer.print_level(cursor, pairs.db.ahead_ms(), out)?;
     } else {
-        source.visit_pairs(
-            keyspace,
-            range,
-            options.reverse,
-            out,
-            |key, value, attributes, out| printer.print(key, value, attributes, out),
-        )?;
+        printer.print_range(&mut pairs, out)?;
     }
-
-    let mut left_out = LeftOut::default();
-    if let PairSource::Foreign(reader) = &mut source {
-        if options.keys_only || options.count {
-            reader.left_out.wide = 0;
-        }
-        reader.hint_at_columns(out);
-        left_out = reader.left_out;
-    }
-    printer.end(source.end(out)?, left_out, out)
+    printer.end(Status::Done, LeftOut::default(), out)
 }
 
-/// Lists one range of a BeachDB store. It asks the store's server if there is one. Otherwise it
-/// replays only the part of the WAL that the listing needs.
+/// Lists one range of a BeachDB store, without replaying all of its WAL.
 fn scan_listing(
-    args: &Args,
+    store: NativeStore<'_>,
     listing: Listing<'_>,
     mut printer: Printer<'_>,
-    session: &Session,
     out: &mut Output,
 ) -> CliResult {
-    #[cfg(all(feature = "server", unix))]
-    if let Some(pairs) = RemoteStore::list(args, args.store.dir()?, listing, out) {
-        for pair in pairs {
-            printer.print(&pair.key, &pair.value, pair.attributes, out)?;
+    match store.list(listing, RAFT_LOG_KEYS, out)? {
+        ListedPairs::Received(pairs) => {
+            for pair in pairs {
+                printer.print(&pair.key, &pair.value, pair.attributes, out)?;
+            }
         }
-        return printer.end(Status::Done, LeftOut::default(), out);
-    }
+        ListedPairs::Planned(store) => {
+            #[cfg(all(feature = "server", unix))]
+            if printer.may_show_entries()
+                && let Ok(Some(owner)) = store.get(crate::Keyspace::DEFAULT, RAFT_LOG_KEYS[0])
+            {
+                printer.shows_entries = crate::cluster::is_raft_log_owner(&owner);
+            }
 
-    let plan = ReadPlan { keys: RAFT_LOG_KEYS, listing: Some(listing) };
-    let store =
-        session::read_planned(args, session, out, &session::single_pass_options(), plan, Ok)?;
-    #[cfg(all(feature = "server", unix))]
-    if printer.may_show_entries()
-        && let Ok(Some(owner)) = store.get(crate::Keyspace::DEFAULT, RAFT_LOG_KEYS[0])
-    {
-        printer.shows_entries = crate::cluster::is_raft_log_owner(&owner);
+            let ahead_ms = store.ahead_ms();
+            store.list(|pair| {
+                let attributes = expiry::to_system_clock(pair.attributes(), ahead_ms);
+                printer.print(pair.key(), pair.value(), attributes, out)
+            })?;
+        }
     }
-
-    let ahead_ms = store.ahead_ms();
-    store.list(|pair| {
-        let attributes = expiry::to_system_clock(pair.attributes(), ahead_ms);
-        printer.print(pair.key(), pair.value(), attributes, out)
-    })?;
     printer.end(Status::Done, LeftOut::default(), out)
+}
+
+fn scan_foreign(files: ForeignFiles<'_>, mut printer: Printer<'_>, out: &mut Output) -> CliResult {
+    let Printer { args, options, .. } = printer;
+    let needs_rows =
+        options.ttl || options.keys.range.from.is_some() || options.keys.range.to.is_some();
+    if let Some(view) = RecordView::open(args, files, options.records, needs_rows, out)? {
+        return view.scan(args, options, out);
+    }
+
+    let mut reader = files.open(out)?;
+    hint_at_other_families(args, out);
+    let has_expiry = reader.store.has_ttl(reader.keyspace);
+    printer.shows_expiry |= has_expiry && out.is_terminal() && !options.null;
+    printer.print_range(&mut reader, out)?;
+
+    if options.keys_only || options.count {
+        reader.left_out.wide = 0;
+    }
+    reader.hint_at_columns(out);
+    let left_out = reader.left_out;
+    printer.end(reader.end(out)?, left_out, out)
 }
 
 /// Selects, counts and prints the pairs of a scan.
@@ -167,6 +161,18 @@ impl<'a> Printer<'a> {
             shows_entries: false,
             shows_expiry: options.ttl,
         }
+    }
+
+    fn print_range(&mut self, source: &mut impl PairSource, out: &mut Output) -> CliResult<()> {
+        let keyspace = source.selected_keyspace()?;
+        let range = self.filter.range.clone();
+        source.visit_pairs(
+            keyspace,
+            range,
+            self.options.reverse,
+            out,
+            |key, value, attributes, out| self.print(key, value, attributes, out),
+        )
     }
 
     /// Prints a pair if it is selected. Returns whether more pairs are wanted.

@@ -1,24 +1,18 @@
 //! `apply`: runs operations from an NDJSON file in atomic batches.
 
-use std::io::BufRead;
-
 use crate::bulk::{InputError, Lines, Operation, parse_operation};
 use crate::cli::args::ApplyArgs;
-use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, plural};
+use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields, plural};
 use crate::commands::input::{self, to_command_error};
 use crate::operation::{BatchEnd, Conditions, PendingBatch};
 use crate::session::executor::Executor;
 use crate::session::{self, Session};
+use crate::text::charset::Input;
 use crate::{KeyInterval, SeqNo};
 
 /// Runs operations in atomic batches.
-pub(crate) fn apply(
-    args: &Args,
-    options: &ApplyArgs,
-    session: &Session,
-    out: &mut Output,
-) -> CliResult {
-    let totals = apply_file(args, options, /* needs_undo_point */ false, session, out)?;
+pub(crate) fn apply(options: &ApplyArgs, session: &Session, out: &mut Output) -> CliResult {
+    let totals = apply_file(options, /* needs_undo_point */ false, session, out)?;
     let status = if totals.unmet > 0 { Status::Negative } else { Status::Done };
     out.end(status, totals)
 }
@@ -35,14 +29,13 @@ pub(crate) struct ApplyTotals {
 /// Like [`apply`], but returns the summary instead of printing it. With `needs_undo_point`, the store
 /// keeps the earlier values as it does after a range delete.
 pub(crate) fn apply_file(
-    args: &Args,
     options: &ApplyArgs,
     needs_undo_point: bool,
     session: &Session,
     out: &mut Output,
 ) -> CliResult<ApplyTotals> {
     let (input, _) = input::open(&options.file, session)?;
-    let writer = Executor::new(args, session, session::durability(options.no_sync))?;
+    let writer = Executor::new(session, session::durability(options.no_sync));
     let batch = writer.new_batch();
     let conditions = Conditions::default();
     let mut applier = Applier {
@@ -57,10 +50,10 @@ pub(crate) fn apply_file(
         unmet: 0,
     };
 
-    let applied = applier.run(input, args, out);
+    let applied = applier.run(input, session, out);
     let has_undo_point = needs_undo_point && !applier.needs_undo_point;
     let Applier { writer, operations, batches, unmet, .. } = applier;
-    let closed = writer.close(applied.is_err(), options.no_sync, out);
+    let closed = session.close(writer.ending(applied.is_err(), options.no_sync));
     let seq = applied?;
     closed?;
 
@@ -90,7 +83,7 @@ struct Applier<'a> {
 
 impl Applier<'_> {
     /// Applies the whole input, and returns the store's last sequence number.
-    fn run(&mut self, input: Box<dyn BufRead>, args: &Args, out: &mut Output) -> CliResult<SeqNo> {
+    fn run(&mut self, input: Input<'_>, session: &Session, out: &mut Output) -> CliResult<SeqNo> {
         let options = self.options;
         let input_error = |why| to_command_error(&options.file, why);
         let mut lines = Lines::open(input, None).map_err(input_error)?;
@@ -110,7 +103,7 @@ impl Applier<'_> {
                 let why = format!("{why}: put it first, or right after {{\"op\":\"commit\"}}");
                 return Err(input_error(lines.error(why)));
             }
-            session::check_named_keyspace(args, operation.keyspace())
+            session::check_named_keyspace(session, operation.keyspace())
                 .map_err(|why| self.line_error(line, &why))?;
             if let Operation::Append(record, _) = &operation
                 && !options.ack

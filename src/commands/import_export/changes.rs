@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::cli::{Args, CliResult, Output, Status, fields};
-use crate::session::{self, Session};
+use crate::session::Session;
 use crate::text::changes::ChangeLines;
 
 /// The interval between polls of the WAL.
@@ -18,12 +18,12 @@ pub(crate) fn changes(
 ) -> CliResult {
     // The feed's present is its last durable write, which must include all acknowledged ones.
     if since == Some("now") {
-        request_sync(args)?;
+        session.native().request_sync()?;
     }
 
     // Drop the store handle immediately. Otherwise its open SSTables would keep using disk space
     // after they are deleted.
-    let mut feed = session::read(args, session, out, |db| ChangeLines::since(&db, since))?;
+    let mut feed = session.native().read(out, |db| ChangeLines::since(db, since))?;
     feed.kind = out.is_json().then_some("op");
     let mut has_synced = false;
     #[cfg(all(feature = "server", unix))]
@@ -36,7 +36,7 @@ pub(crate) fn changes(
             Some(change) => feed.add(change, &mut lines),
             None if feed.changes.awaits_sync && !has_synced => {
                 has_synced = true;
-                request_sync(args)?;
+                session.native().request_sync()?;
                 continue;
             }
             None => feed.add_position(&mut lines),
@@ -61,24 +61,4 @@ pub(crate) fn changes(
         out.hint("later writes are not durable yet; they appear in the change feed after the next fsync or flush");
     }
     out.end(Status::Done, fields!(position: feed.last_emitted.map(|it| it.to_string())))
-}
-
-/// Asks the server, if one is running, to sync its buffered writes. Waits up to `--wait` for that.
-#[cfg(all(feature = "server", unix))]
-fn request_sync(args: &Args) -> CliResult<()> {
-    use crate::server::RespClient;
-    use crate::session::connection::first_answer_limit;
-
-    let dir = args.store.dir()?;
-    if let Some(mut server) = RespClient::connect_local_with_timeout(dir, first_answer_limit(args))
-    {
-        // If the sync fails, the writes are not durable, so it is correct not to show them.
-        let _ = server.call(&["CHANGES"]);
-    }
-    Ok(())
-}
-
-#[cfg(not(all(feature = "server", unix)))]
-fn request_sync(_: &Args) -> CliResult<()> {
-    Ok(())
 }

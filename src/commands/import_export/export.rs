@@ -12,8 +12,8 @@ use crate::cli::{
     Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields,
 };
 use crate::commands::atomic_file::{AtomicFile, NewPermissions};
-use crate::session::Session;
 use crate::session::pairs::PairSource;
+use crate::session::{Session, Store};
 use crate::{Error, Keyspace};
 
 /// The progress bar moves after this many records.
@@ -40,39 +40,53 @@ pub(crate) fn dump(
     let filter = KeyFilter::new(&args.common, &options.keys)?;
     range::hint_if_empty(&filter.range, out);
 
-    let mut source = match PairSource::open(args, session, out) {
+    let export = Export { args, path, format, style, filter };
+    let store = match session.store() {
+        Store::Native(store) => store,
+        Store::Foreign(files) => return export.run(files.open(out)?, out),
+    };
+    match store.pairs(out) {
         // In `dump out.csv`, the argument was meant as the file.
         Err(CommandError::Engine(error @ Error::NoStore { .. })) if !args.store.dir()?.exists() => {
             let what = format!(
                 "{error}; `dump DIR` reads the store DIR, and `dump -o FILE` writes a file"
             );
-            return Err(CommandError::trying("export")(io::Error::other(what)));
+            Err(CommandError::trying("export")(io::Error::other(what)))
         }
-        opened => opened?,
-    };
-    let keyspaces = match args.store.keyspace {
-        // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.
-        Some(_) => vec![(None, source.selected_keyspace(args)?)],
-        None => {
-            let all = source.keyspaces()?.into_iter();
-            all.map(|(name, it)| ((it != Keyspace::DEFAULT).then_some(name), it)).collect()
-        }
-    };
-
-    if keyspaces.len() > 1
-        && let PairSource::Foreign(reader) = &mut source
-    {
-        reader.store.read_wals_once(|_| true)?;
+        opened => export.run(opened?, out),
     }
+}
 
-    let destination = Destination::open(path, args.store.dir()?)?;
-    let mut exporter = Exporter::start(destination, format, style, out)?;
-    match exporter.write_all(source, keyspaces, &filter, out) {
-        Ok(status) => exporter.finish(status == Status::Done, out).map(|()| status),
-        Err(failure) => {
-            // The first failure is the one to report, and it may have been a failed write.
-            let _ = exporter.destination.write(out, |stream| exporter.writer.abandon(stream));
-            Err(failure)
+/// The dump that a command line asks for.
+struct Export<'a> {
+    args: &'a Args,
+    path: Option<&'a Path>,
+    format: Format,
+    style: DumpStyle,
+    filter: KeyFilter,
+}
+
+impl Export<'_> {
+    fn run(self, mut source: impl PairSource, out: &mut Output) -> CliResult {
+        let Export { args, path, format, style, filter } = self;
+        let keyspaces = match args.store.keyspace {
+            // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.
+            Some(_) => vec![(None, source.selected_keyspace()?)],
+            None => {
+                let all = source.all_keyspaces()?.into_iter();
+                all.map(|(name, it)| ((it != Keyspace::DEFAULT).then_some(name), it)).collect()
+            }
+        };
+
+        let destination = Destination::open(path, args.store.dir()?)?;
+        let mut exporter = Exporter::start(destination, format, style, out)?;
+        match exporter.write_all(source, keyspaces, &filter, out) {
+            Ok(status) => exporter.finish(status == Status::Done, out).map(|()| status),
+            Err(failure) => {
+                // The first failure is the one to report, and it may have been a failed write.
+                let _ = exporter.destination.write(out, |stream| exporter.writer.abandon(stream));
+                Err(failure)
+            }
         }
     }
 }
@@ -160,7 +174,7 @@ impl Exporter {
     /// Writes the selected records of these keyspaces, each with the name that goes with it.
     fn write_all(
         &mut self,
-        mut source: PairSource,
+        mut source: impl PairSource,
         keyspaces: Vec<(Option<String>, Keyspace)>,
         filter: &KeyFilter,
         out: &mut Output,

@@ -4,7 +4,7 @@
 //! stored. A pipe cannot be read twice, so exactly the records before the bad line are stored.
 
 use std::collections::HashMap;
-use std::io::{self, BufRead};
+use std::io;
 
 use crate::bulk::{
     DumpReader, InputError, InputRecord, Operation, Record, RepeatFinder, Repeats, check_sizes,
@@ -16,7 +16,8 @@ use crate::cli::{
 use crate::commands::input::{self, RegularFile, to_command_error};
 use crate::operation::{BatchEnd, PendingBatch, stored_name};
 use crate::session::executor::Executor;
-use crate::session::{self, Session};
+use crate::session::{self, Ending, IfMissing, Opening, Session};
+use crate::text::charset::Input;
 use crate::text::expiry;
 use crate::{
     Attributes, Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, SERVER_KEYSPACE, StoredKey,
@@ -52,6 +53,7 @@ pub(crate) fn load(
     let mut loader = Loader {
         options,
         args,
+        session,
         reader,
         progress: out.bytes_bar("load", size),
         signals: ShutdownGuard::begin(),
@@ -62,28 +64,22 @@ pub(crate) fn load(
     };
 
     let (ended, closed) = if options.sorted {
-        let had_directory = args.store.dir()?.exists();
-        let db = session.open(args, /* create */ true, out)?;
-        let ended = loader.ingest(&db);
-        if ended.is_ok() {
-            db.settle_at_close();
-        }
-        let closed = if ended.is_err() && db.recovery().created {
-            session::remove_new_store(args, session, db, had_directory, out)
-        } else {
-            session.close_after_writes(db, /* no_sync */ false, out)
+        let ingest = |db: &Db, _: &mut Output| Ok(loader.ingest(db));
+        let ended = session.write_locally(Opening::new(IfMissing::Create), out, ingest)?;
+        let ending = match ended {
+            Ok(_) => Ending::Written { no_sync: false },
+            Err(_) => Ending::Failed { no_sync: false, has_written: false },
         };
-        (ended, closed)
+        (ended, session.close(ending))
     } else {
         // Write without fsync: closing the store syncs all batches at once, even after an error.
-        let mut writer = Executor::new(args, session, Durability::Buffered)?;
-        let checked =
-            file.map_or(Ok(()), |file| loader.check_file(file, session, &mut writer, out));
+        let mut writer = Executor::new(session, Durability::Buffered);
+        let checked = file.map_or(Ok(()), |file| loader.check_file(file, &mut writer, out));
         let ended = checked.and_then(|()| loader.write_batches(&mut writer, out));
         if ended.is_ok() {
-            writer.settle_at_close()?;
+            writer.settle_at_close();
         }
-        let closed = writer.close(ended.is_err(), options.no_sync, out);
+        let closed = session.close(writer.ending(ended.is_err(), options.no_sync));
         (ended, closed)
     };
 
@@ -107,7 +103,7 @@ pub(crate) fn load(
     out.end(status, fields!(records, skipped: skipped.lines + skipped.objects, replaced))
 }
 
-fn open_reader(input: io::Result<Box<dyn BufRead>>, options: &LoadArgs) -> CliResult<DumpReader> {
+fn open_reader<'i>(input: io::Result<Input<'i>>, options: &LoadArgs) -> CliResult<DumpReader<'i>> {
     let open = |input| DumpReader::open(input, options.format, options.table.clone());
     input.map_err(InputError::Io).and_then(open).map_err(|why| to_command_error(&options.file, why))
 }
@@ -163,7 +159,8 @@ impl std::fmt::Display for Skipped {
 struct Loader<'a> {
     options: &'a LoadArgs,
     args: &'a Args,
-    reader: DumpReader,
+    session: &'a Session,
+    reader: DumpReader<'a>,
     progress: ProgressBar,
     /// Defers signals, so that an interrupted command can still report how much it has stored.
     signals: ShutdownGuard,
@@ -177,7 +174,7 @@ struct Loader<'a> {
 impl Loader<'_> {
     /// Writes the records to SSTables, which are added to the store at the end, all or none.
     fn ingest(&mut self, db: &Db) -> CliResult {
-        let mut keyspaces = HashMap::from([(None, session::keyspace(self.args, db)?)]);
+        let mut keyspaces = HashMap::from([(None, session::keyspace(&self.args.store, db)?)]);
         let mut writer = db.ingest_writer()?;
         let mut records = 0;
         while let Some(item) = self.reader.next() {
@@ -185,7 +182,7 @@ impl Loader<'_> {
             let InputRecord { record, ttl, .. } =
                 item.map_err(|why| to_command_error(&self.options.file, why))?;
             let Record { keyspace, key, value, attributes } = record;
-            session::check_named_keyspace(self.args, keyspace.as_deref())
+            session::check_named_keyspace(self.session, keyspace.as_deref())
                 .map_err(|why| to_command_error(&self.options.file, self.reader.error(why)))?;
 
             let refused = |error, advice| match error {
@@ -214,6 +211,7 @@ impl Loader<'_> {
 
         self.signals.check()?;
         writer.commit()?;
+        db.settle_at_close();
         self.loaded = records;
         Ok(Status::Done)
     }
@@ -222,7 +220,6 @@ impl Loader<'_> {
     fn check_file(
         &mut self,
         file: RegularFile,
-        session: &Session,
         writer: &mut Executor<'_>,
         out: &mut Output,
     ) -> CliResult<()> {
@@ -231,7 +228,7 @@ impl Loader<'_> {
             self.signals.check()?;
             let record = item.map_err(|why| to_command_error(&self.options.file, why))?.record;
             let name = record.keyspace.as_deref();
-            let mut refusal = session::check_named_keyspace(self.args, name).err();
+            let mut refusal = session::check_named_keyspace(self.session, name).err();
             refusal = refusal.or_else(|| stored_name(name?).err());
             if refusal.is_none() && is_large(&record) {
                 has_tried_keyspace |= name.is_some();
@@ -244,7 +241,7 @@ impl Loader<'_> {
 
         // A trial uses up the number of a new keyspace, for as long as the store stays open.
         if has_tried_keyspace {
-            session.release()?;
+            self.session.close(Ending::Released)?;
         }
         self.reader = open_reader(file.read_again(), self.options)?;
         Ok(())
@@ -290,14 +287,14 @@ impl Loader<'_> {
         out: &mut Output,
     ) -> CliResult<Option<InputError>> {
         let record = &input.record;
-        if record.keyspace.as_deref() == Some(SERVER_KEYSPACE) && writer.is_served(out)? {
+        if !writer.may_write_to(record.keyspace.as_deref(), out)? {
             let key = out.data.user_key(&record.key);
             out.hint(format_args!(
                 "left out {key} of \"{SERVER_KEYSPACE}\", which the running server manages"
             ));
             return Ok(None);
         }
-        if let Err(why) = session::check_named_keyspace(self.args, record.keyspace.as_deref()) {
+        if let Err(why) = session::check_named_keyspace(self.session, record.keyspace.as_deref()) {
             return Ok(Some(self.reader.error(why)));
         }
         if !self.reader.is_dump() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::cli::args::{DiffArgs, ignored};
+use crate::cli::args::DiffArgs;
 use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, range, waiting,
@@ -14,30 +14,34 @@ use crate::foreign::store::{ForeignStore, dialect_of};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
 use crate::inspect::versions::VersionQuery;
 use crate::operation::stored_name;
-use crate::session::{Catalog, foreign};
+use crate::session::{Catalog, Session, foreign};
 use crate::text::expiry;
 use crate::vfs::os::OsVfs;
 use crate::{KeyInterval, Keyspace};
 
-pub(crate) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResult {
+pub(crate) fn diff(
+    args: &Args,
+    options: &DiffArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     if options.as_ops && out.is_json() {
         return Err(CommandError::Usage("--as-ops cannot be used with --json".to_owned()));
     }
     let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
     range::hint_if_empty(&range, out);
     for dir in [&options.a, &options.b] {
-        crate::session::catch_up(args, dir, out)?;
+        session.catch_up(dir, out)?;
     }
-    if [&options.a, &options.b].iter().all(|it| it.is_dir() && dialect_of(&OsVfs, it).is_none()) {
-        for ignored in ignored::of_native_store(args) {
-            out.warn(ignored);
-        }
+    let is_foreign = [&options.a, &options.b].map(|path| dialect_of(&OsVfs, path).is_some());
+    if options.a.is_dir() && options.b.is_dir() && is_foreign == [false; 2] {
+        session.warn_of_merge_options(out);
     }
 
     let mut catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
-    Catalog::check_keyspace(args, &catalogs.each_ref(), out)?;
+    Catalog::check_keyspace(session, &catalogs.each_ref(), out)?;
     let mut selected = args.store.keyspace.clone();
-    if dialect_of(&OsVfs, &options.a).is_some() != dialect_of(&OsVfs, &options.b).is_some() {
+    if is_foreign[0] != is_foreign[1] {
         // The numbers of a migrated store say nothing about its source, so use the names of `load`.
         for keyspaces in catalogs.iter_mut().filter_map(|it| it.keyspaces.as_mut()) {
             *keyspaces = keyspaces.iter().map(|(name, it)| (loaded_name(name), *it)).collect();
@@ -48,15 +52,19 @@ pub(crate) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
 
     let mut inspection = Inspection::begin("diff", /* streams */ true, out);
     // An expired key cannot be migrated, so it is no difference.
-    let settings = ReadSettings { hides_expired: true, ..foreign::read_settings(args)? };
+    let settings = ReadSettings { hides_expired: true, ..foreign::read_settings(session)? };
     let mut totals = DiffTotals::default();
     let passes = match &selected {
         Some(name) => vec![Pass::of_keyspace(name, &catalogs)?],
         None if range == KeyInterval::default() => passes_for_all_keys(&catalogs)?,
         None => passes_for_range([&options.a, &options.b], &catalogs)?,
     };
-    let open = |path| open_if_foreign(path, &settings, /* is_reused */ passes.len() > 1);
-    let opened = [open(&options.a)?, open(&options.b)?];
+    let open = |at: usize, path| {
+        is_foreign[at]
+            .then(|| open_foreign(path, &settings, /* is_reused */ passes.len() > 1))
+            .transpose()
+    };
+    let opened = [open(0, &options.a)?, open(1, &options.b)?];
 
     for Pass { keyspaces, names } in passes {
         out.data.keyspaces = names;
@@ -92,20 +100,13 @@ fn loaded_name(name: &str) -> String {
 }
 
 /// Opens another engine's store, and reads its WALs once for all passes.
-fn open_if_foreign(
-    path: &Path,
-    settings: &ReadSettings,
-    is_reused: bool,
-) -> CliResult<Option<ForeignStore>> {
-    if dialect_of(&OsVfs, path).is_none() {
-        return Ok(None);
-    }
+fn open_foreign(path: &Path, settings: &ReadSettings, is_reused: bool) -> CliResult<ForeignStore> {
     let mut store = waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, path))?;
     store.settings.clone_from(settings);
     if is_reused {
         store.read_wals_once(|_| true)?;
     }
-    Ok(Some(store))
+    Ok(store)
 }
 
 /// Converts the expiry times in a difference to the system clock, which `apply` expects.

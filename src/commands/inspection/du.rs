@@ -16,7 +16,7 @@ use crate::inspect::bytes::ByteUse;
 use crate::inspect::du::{Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count};
 use crate::inspect::inventory::StoreView;
 use crate::inspect::versions::VersionQuery;
-use crate::session::{self, Session, foreign};
+use crate::session::{self, Session, Store};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 
@@ -38,11 +38,14 @@ pub(crate) fn du(args: &Args, options: &DuArgs, session: &Session, out: &mut Out
     let dir = args.store.dir()?;
 
     // Open the store before anything is printed.
-    let (store, now_ms) = match foreign::open(args, session, out)? {
-        Some(opened) => (CountedStore::Foreign(Box::new(opened.store)), opened.now_ms),
-        None => {
-            let (_, now_ms) = session::catalog(args, dir, out)?;
+    let (store, now_ms) = match session.store() {
+        Store::Native(store) => {
+            let (_, now_ms) = store.catalog(out)?;
             (CountedStore::Native(Box::new(session::view(dir)?)), now_ms)
+        }
+        Store::Foreign(files) => {
+            let reader = files.open(out)?;
+            (CountedStore::Foreign(Box::new(reader.store)), reader.now_ms)
         }
     };
 
@@ -64,6 +67,7 @@ pub(crate) fn du(args: &Args, options: &DuArgs, session: &Session, out: &mut Out
             Ok(())
         }
     };
+    let can_compact = matches!(store, CountedStore::Native(_));
     let total = match store {
         CountedStore::Foreign(store) => store.du(cut, &mut show)?,
         CountedStore::Native(view) => count(&OsVfs, &view, cut, query, &mut show)?,
@@ -88,7 +92,7 @@ pub(crate) fn du(args: &Args, options: &DuArgs, session: &Session, out: &mut Out
     // Omit the overview after a list of prefixes, whose lines are meant for `sort` and similar
     // tools.
     if !streams && limit.is_none() {
-        print_uses(&total, raft_log_bytes, session, out)?;
+        print_uses(&total, raft_log_bytes, can_compact, out)?;
     }
     Ok(status)
 }
@@ -149,7 +153,7 @@ fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output)
 fn print_uses(
     total: &Du,
     raft_log_bytes: Option<u64>,
-    session: &Session,
+    can_compact: bool,
     out: &mut Output,
 ) -> CliResult<()> {
     let mut table = TextTable::new("what\tsize\tcount\tpercent");
@@ -172,7 +176,7 @@ fn print_uses(
         out.lines(format_args!("\nthe Raft log in {CLUSTER_LOG}/ takes another {}", size(bytes)))?;
     }
     let frees = total.sums.compaction_frees();
-    if frees < all / 10 || session.is_foreign() {
+    if frees < all / 10 || !can_compact {
         return Ok(());
     }
     let percent = (frees * 100).div_ceil(all.max(1));

@@ -56,14 +56,14 @@ fn codes(out: &mut Output) -> CliResult {
 fn get(args: &Args, key: &OsStr, session: &Session, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
     #[cfg(all(feature = "server", unix))]
-    let served = served::trace(args, &key, out)?;
+    let served = served::trace(args, &key, session, out)?;
     #[cfg(not(all(feature = "server", unix)))]
     let served = None;
     let is_served = served.is_some();
     let (trace, value) = match served {
         Some((trace, value)) => (trace, Ok(value)),
-        None => session::read(args, session, out, |db| {
-            match db.get_traced(session::keyspace(args, &db)?.key(&key)) {
+        None => session.native().read(out, |db| {
+            match db.get_traced(session::keyspace(&args.store, db)?.key(&key)) {
                 (_, Err(error @ crate::Error::Moved { .. })) => Err(error),
                 (trace, value) => Ok((trace, value.map(|value| value.map(|value| value.len())))),
             }

@@ -19,7 +19,7 @@ use crate::inspect::find::{
 use crate::inspect::versions::{DeadReason, KeyVersion, VersionDetail, VersionPlace};
 use crate::inspect::wal_history::WalHistory;
 use crate::inspect::{Period, Timeline, utc};
-use crate::session::{self, Session, foreign, listed_keys};
+use crate::session::{self, Session, Store, foreign, listed_keys};
 use crate::text::glob;
 use crate::vfs::os::OsVfs;
 use merged_values::MergedValues;
@@ -56,18 +56,20 @@ pub(crate) fn find(
     } else {
         args.common.decode("KEY", &options.key)?
     };
-    if let Some(view) =
-        RecordView::open(args, session, options.records, options.view.physical, out)?
-    {
-        return view.find(&given, options, out);
-    }
-
     let dir = args.store.dir()?;
-    let (foreign, keyspace, now_ms) = match foreign::open(args, session, out)? {
-        Some(opened) => (Some(opened.store), opened.keyspace, opened.now_ms),
-        None => {
-            let (keyspace, now_ms) = session::catalog(args, dir, out)?;
+    let (foreign, keyspace, now_ms) = match session.store() {
+        Store::Native(store) => {
+            RecordView::refuse(args, store, options.records, out)?;
+            let (keyspace, now_ms) = store.catalog(out)?;
             (None, keyspace, now_ms)
+        }
+        Store::Foreign(files) => {
+            let needs_rows = options.view.physical;
+            if let Some(view) = RecordView::open(args, files, options.records, needs_rows, out)? {
+                return view.find(&given, options, out);
+            }
+            let reader = files.open(out)?;
+            (Some(reader.store), reader.keyspace, reader.now_ms)
         }
     };
 
@@ -127,7 +129,7 @@ pub(crate) fn find(
         }
     };
 
-    let found = if let Some(store) = foreign {
+    let found = if let Some(store) = &foreign {
         let versions = store.versions(key_query.query(now_ms, options.values))?;
         find_first(options.limit, versions, key_query, fits, &mut |item, removal| {
             show(item, removal, &Timeline::default(), out)
@@ -155,7 +157,7 @@ pub(crate) fn find(
     totals.returned = totals.returned.map(|count| count + merged.count);
     // A member must not seem to have erased a key that its Raft log still has.
     let mut raft_entries = 0;
-    if totals.versions == 0 && !session.is_foreign() {
+    if totals.versions == 0 && foreign.is_none() {
         let range = key_query.query(now_ms, options.values).range;
         raft_entries = raft_log::count_entries(dir, |key| range.contains(key) && fits(key))?;
     }

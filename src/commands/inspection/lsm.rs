@@ -11,7 +11,7 @@ use crate::cli::{
 use crate::commands::inspection::stats::amplification;
 use crate::foreign::store::ForeignStore;
 use crate::inspect::TableMeta;
-use crate::session::{self, Session, foreign};
+use crate::session::{self, Session, Store, foreign};
 use crate::{BottomCompression, Db, KeyInterval, Keyspace, Level, LevelStats, Result, Stats};
 
 /// Width of the longest bar, in terminal cells.
@@ -38,16 +38,22 @@ pub(crate) fn lsm(
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(&args.common, options, None)?;
-    if let Some(opened) = foreign::open(args, session, out)? {
-        return foreign_lsm(&opened.store, &range::within(args, opened.keyspace, range), out);
-    }
+    let has_keyspace = args.store.keyspace.is_some();
+    let store = match session.store() {
+        Store::Native(store) => store,
+        Store::Foreign(files) => {
+            let reader = files.open(out)?;
+            let range = range::within(has_keyspace, reader.keyspace, range);
+            return foreign_lsm(&reader.store, &range, out);
+        }
+    };
 
-    let (db, within, names) = session::read(args, session, out, |db| {
-        let range = range::within(args, session::keyspace(args, &db)?, range.clone());
+    let (db, within, names) = store.read(out, |db| {
+        let range = range::within(has_keyspace, session::keyspace(&args.store, db)?, range.clone());
         // The keyspace names may be unreadable in a corrupt store, but the tree can still be shown.
-        let within = tables_in_range(&db, range)?;
+        let within = tables_in_range(db, range)?;
         let names = db.snapshot().keyspace_names().unwrap_or_default();
-        Ok((db, within, names))
+        Ok((db.clone(), within, names))
     })?;
     out.data.keyspaces = names;
 

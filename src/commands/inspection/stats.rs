@@ -11,7 +11,7 @@ use crate::cli::{
     Args, CliResult, CommandError, Nullable, Output, Status, TextTable, fields, size,
 };
 use crate::foreign::store::ForeignStore;
-use crate::session::{self, Session, foreign};
+use crate::session::{Session, Store, foreign};
 use crate::{Db, Level, LevelStats, Stats};
 
 /// Shows statistics.
@@ -31,12 +31,13 @@ pub(crate) fn stats(
         Some(_) => return Err(CommandError::needs_the_program()),
         None => {}
     }
-    if let Some(opened) = foreign::open(args, session, out)? {
-        return foreign_stats(&opened.store, out);
-    }
+    let store = match session.store() {
+        Store::Native(store) => store,
+        Store::Foreign(files) => return foreign_stats(&files.open(out)?.store, out),
+    };
 
     // The compaction debt depends on the memtable size, so the store needs a writer's default options.
-    let db = session::read(args, session, out, Ok)?;
+    let db = store.read(out, |db| Ok(db.clone()))?;
     let figures = stats_fields(&db);
     let stats = db.stats();
     let mut table = table_of(&figures);

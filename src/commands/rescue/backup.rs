@@ -10,7 +10,7 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
 };
 use crate::inspect::{CURRENT, utc};
-use crate::session::{self, Session};
+use crate::session::Session;
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 
@@ -25,7 +25,7 @@ pub(crate) fn back_up(
     let dir = backup_args.destination.path();
     if !store.join(CURRENT).exists() {
         // This read reports why there is no store, before the directory of backups is created.
-        session::read(args, session, out, |_| Ok(()))?;
+        session.native().read(out, |_| Ok(()))?;
     }
 
     // The lock comes first, so that a later backup never has an earlier state of the store.
@@ -33,7 +33,7 @@ pub(crate) fn back_up(
     let backups = waiting::retry_while_locked(args.store.wait, open)?;
     let made = check::with_progress(out.bytes_bar("verify", None), |options| {
         let verify_by = (!backup_args.no_verify).then_some(options);
-        session::read(args, session, out, |db| backups.make(&db, verify_by))
+        session.native().read(out, |db| backups.make(db, verify_by))
     })?;
 
     // Print the path first, because the backup exists even if removing old backups fails.

@@ -14,7 +14,7 @@ use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
 use crate::inspect::coverage::{self, coverage};
 use crate::inspect::unclosed::WalEnd;
 use crate::runtime::limits::processors;
-use crate::session::{Session, foreign};
+use crate::session::{Session, Store, foreign};
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 
@@ -27,8 +27,8 @@ pub(crate) fn check(
     session: &Session,
     out: &mut Output,
 ) -> CliResult {
-    if let Some(opened) = foreign::open(args, session, out)? {
-        let survey = foreign::survey(&opened.store, out)?;
+    if let Store::Foreign(files) = session.store() {
+        let survey = foreign::survey(&files.open(out)?.store, out)?;
         for found in &survey.findings {
             finding::print(out, found)?;
         }

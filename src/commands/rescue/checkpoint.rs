@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::cli::{Args, CliResult, Output, Status, fields, plural, size};
-use crate::session::{self, Session};
+use crate::session::Session;
 use crate::vfs::os::OsVfs;
 
 /// Writes a checkpoint of the store to a new directory. Uses a read-only handle, so it works while
@@ -15,7 +15,7 @@ pub(crate) fn checkpoint(
     out: &mut Output,
 ) -> CliResult {
     crate::vfs::expect_parent(target)?;
-    let checkpoint = session::read(args, session, out, |db| db.checkpoint(target))?;
+    let checkpoint = session.native().read(out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
 
     let tables = checkpoint.tables;

@@ -6,16 +6,16 @@ mod view;
 use std::path::{Path, PathBuf};
 
 use crate::cli::args::RepairArgs;
-use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, waiting};
+use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status};
 use crate::inspect::inventory::StoreView;
+use crate::inspect::live_files;
 use crate::inspect::repair::{self, CopyTarget, FillOptions, Filled, RepairPlan, UncertainKey};
 use crate::inspect::rewind::CopyRelation;
-use crate::inspect::{LOCK, live_files};
 use crate::runtime::threads::ThreadRuntime;
 use crate::shell_command::{ShellCommand, with_suffix};
 use crate::sys::scratch::ScratchDir;
 use crate::vfs::os::OsVfs;
-use crate::{Error, backup, session};
+use crate::{backup, session};
 use json::JsonView;
 use view::TextView;
 
@@ -92,12 +92,8 @@ pub(crate) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
 
 /// Keeps every writer out of the store until the lock is dropped, because the copy would lack its writes.
 fn exclude_writers(args: &Args) -> CliResult<impl Sized> {
-    let dir = args.store.dir()?;
-    let is_served = |_: &Error| session::is_served(dir);
-    let lock = |vfs: OsVfs| vfs.lock_without_writing(&dir.join(LOCK));
     let activity = "no copy was made, because it would lack the later writes; stop the server and all other writers first";
-    waiting::retry_while_locked_unless(args.store.wait, is_served, lock)
-        .map_err(CommandError::during(activity))
+    session::exclude_writers(&args.store).map_err(CommandError::during(activity))
 }
 
 /// Opens the backups of `--with`. A directory of backups stands for all backups in it.

@@ -17,14 +17,12 @@ use crate::commands::rescue::undo_file::{self, UndoFile, UndoId, UndoWriter};
 use crate::inspect::inventory::StoreView;
 use crate::inspect::rewind::{self, CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound};
 use crate::inspect::wal_history::WalHistory;
-use crate::operation::Operation;
-use crate::session::executor::Executor;
 use crate::session::{self, Catalog, Session};
 use crate::text::{datetime, expiry, glob};
 use crate::types::utc;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
-use crate::{Attributes, Durability, Error, KeyInterval, Keyspace, SeqNo, backup, space};
+use crate::{Attributes, Error, KeyInterval, Keyspace, SeqNo, backup};
 
 /// The maximum number of unknown keys to list on standard error. A key is unknown if its earlier
 /// value cannot be determined. The same limit applies separately to unknown key ranges.
@@ -67,7 +65,7 @@ pub(crate) fn rewind(
     let Comparison { totals, status, .. } = if options.apply {
         save_and_apply(args, options, &selection, session, out)?
     } else {
-        compare(args, options, &selection, None, out)?
+        compare(args, session, options, &selection, None, out)?
     };
 
     out.summary(totals)?;
@@ -116,11 +114,11 @@ fn save_and_apply(
         let status = if totals.corrupt > 0 { Status::Corruption } else { Status::Done };
         Comparison { totals, status, replaces_values: true }
     } else {
-        session::catch_up(args, dir, out)?;
+        session.catch_up(dir, out)?;
         // A signal must not leave the temporary file behind.
         let shutdown = ShutdownGuard::begin();
         let mut writer = file.create(dir)?;
-        let comparison = compare(args, options, selection, Some(&mut writer), out)?;
+        let comparison = compare(args, session, options, selection, Some(&mut writer), out)?;
         writer.finish(comparison.totals)?;
         shutdown.check()?;
         comparison
@@ -134,13 +132,16 @@ fn save_and_apply(
     // hundred such rewinds would otherwise end the undo point of the delete that it is reversing.
     let needs_undo_point = comparison.replaces_values && options.key.is_none();
     // The operations name their keyspace, which `--in` may have selected by its number.
-    let mut any_keyspace = args.clone();
-    any_keyspace.store.keyspace = None;
-    if let Err(error) = apply_file(&any_keyspace, &apply, needs_undo_point, session, out) {
-        if session::is_served(dir) && space::is_nearly_full(&OsVfs, dir) {
+    let applied = session.in_keyspace(None, |session| {
+        let applied = apply_file(&apply, needs_undo_point, session, out);
+        #[cfg(all(feature = "server", unix))]
+        if applied.is_err() && crate::space::is_nearly_full(&OsVfs, dir) {
             // If this fails too, the first error says more.
-            let _ = ask_server_for_space(&any_keyspace, &apply.file, session, out);
+            let _ = ask_server_for_space(&apply.file, session, out);
         }
+        applied
+    });
+    if let Err(error) = applied {
         let path = apply.file.display();
         let moment = options.to.map(|time| format!(" with --to-time {}", utc(time.ms)));
         out.warn(format_args!(
@@ -155,20 +156,18 @@ fn save_and_apply(
 
 /// Makes a server with a nearly full disk drop its old values, now that the undo file has them. Only a
 /// delete does that, on every member of a cluster, so this function deletes a key that does not exist.
-fn ask_server_for_space(
-    args: &Args,
-    undo_file: &Path,
-    session: &Session,
-    out: &mut Output,
-) -> CliResult<()> {
+#[cfg(all(feature = "server", unix))]
+fn ask_server_for_space(undo_file: &Path, session: &Session, out: &mut Output) -> CliResult<()> {
+    use crate::operation::{Operation, PendingBatch};
+
     let key = undo_file.file_name().unwrap_or_default().as_encoded_bytes().to_vec();
-    let operations = [
-        Operation::Expect(None, key.clone(), None),
-        Operation::DeleteRange(None, KeyInterval::key(&key)),
-    ];
-    let mut executor = Executor::new(args, session, Durability::Sync)?;
-    executor.transact(operations, out)?;
-    executor.close(/* has_failed */ false, /* no_sync */ false, out)
+    let mut batch = PendingBatch::new(crate::DEFAULT_NAME);
+    batch.push(1, Operation::Expect(None, key.clone(), None)).map_err(Error::InvalidArgument)?;
+    batch
+        .push(2, Operation::DeleteRange(None, KeyInterval::key(&key)))
+        .map_err(Error::InvalidArgument)?;
+    session.native().ask_server(out, |server, _| server.commit(&batch).map(Some))?;
+    Ok(())
 }
 
 fn id_of_undo(args: &Args, options: &RewindArgs, selection: &Selection) -> CliResult<UndoId> {
@@ -192,6 +191,7 @@ fn id_of_undo(args: &Args, options: &RewindArgs, selection: &Selection) -> CliRe
 /// Determines the operations, and writes them to the undo file, or else to standard output.
 fn compare(
     args: &Args,
+    session: &Session,
     options: &RewindArgs,
     Selection { keys, pattern }: &Selection,
     undo: Option<&mut UndoWriter<'_>>,
@@ -208,7 +208,7 @@ fn compare(
 
     let catalog = Catalog::load(dir)?;
     let ahead_ms = catalog.ahead_ms;
-    let (keyspace, now_ms) = catalog.select_keyspace(args, out)?;
+    let (keyspace, now_ms) = catalog.select_keyspace(session, out)?;
 
     let before_delete = options.undo_delete.as_ref().map(|seqnos| seqnos.start().0 - 1);
     let delete_end = options.undo_delete.as_ref().map(|seqnos| *seqnos.end());

@@ -11,9 +11,10 @@ use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, field
 use crate::cluster::{ClusterStatus, MemberHealth, init_cluster, leave, split_address};
 use crate::server::cluster_client::{parse_status, status_from_leader};
 use crate::server::{RespValue, privacy};
-use crate::session::{self, connection};
+use crate::session::served::ServedStore;
+use crate::session::{self, IfMissing, Opening};
 use crate::shell_command::ShellCommand;
-use crate::{Clock, Options};
+use crate::{Clock, Db, Options};
 
 /// Runs a cluster command.
 pub(crate) fn cluster(args: &Args, options: &ClusterArgs, out: &mut Output) -> CliResult {
@@ -36,12 +37,7 @@ fn init(args: &Args, node: u64, out: &mut Output) -> CliResult {
         crate::vfs::expect_parent(dir)?;
         privacy::prepare_new_store(dir)?;
     }
-    let db = session::lock_and_open(
-        args,
-        /* create */ true,
-        |it: Options| it.clock(Clock::Written),
-    )?;
-    session::report_recovery(db.recovery(), dir, out);
+    let db = open_member(args, IfMissing::Create, out)?;
     init_cluster(&db, dir, node)?;
 
     out.hint(format_args!(
@@ -59,14 +55,15 @@ fn call_server(args: &Args, words: &[&str]) -> CliResult<RespValue> {
             format!("no server has {} open; give the store of a running server", dir.display());
         CommandError::Usage(what)
     };
-    let mut client = connection::connect(args)?.ok_or_else(no_server)?;
-    match connection::call_while_alive(args, &mut client, words)? {
-        RespValue::Refusal(why) => {
-            let text = why.split_once(' ').map_or(&*why, |(_, text)| text);
-            Err(connection::unknown_outcome(&why).unwrap_or(CommandError::Usage(text.to_owned())))
-        }
-        answer => Ok(answer),
-    }
+    ServedStore::connect(&args.store)?.ok_or_else(no_server)?.manage_cluster(words)
+}
+
+/// Opens the store of a member whose server does not run.
+fn open_member(args: &Args, if_missing: IfMissing, out: &mut Output) -> CliResult<Db> {
+    let set = |options: Options| options.clock(Clock::Written);
+    let db = session::lock_and_open(&args.store, Opening::new(if_missing).with_options(&set))?;
+    session::report_recovery(db.recovery(), args.store.dir()?, out);
+    Ok(db)
 }
 
 fn fetch_status(args: &Args) -> CliResult<ClusterStatus> {
@@ -219,12 +216,7 @@ fn change(args: &Args, what: &str, node: u64, out: &mut Output) -> CliResult {
 
 fn recover(args: &Args, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
-    let db = session::lock_and_open(
-        args,
-        /* create */ false,
-        |it: Options| it.clock(Clock::Written),
-    )?;
-    session::report_recovery(db.recovery(), dir, out);
+    let db = open_member(args, IfMissing::Fail, out)?;
     let entries = leave(Arc::new(db), dir)?;
     out.hint(format_args!(
         "applied {} that had not been applied yet; the store now belongs to no cluster: create a new cluster from it with: {} cluster init",

@@ -13,7 +13,7 @@ use crate::cli::server_process::{spawn_signal_handler, stop_on_stdin_eof};
 use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, fields, size};
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
 use crate::server::{Server, ServerOptions, ServiceManager, TlsFiles, privacy, secret_files};
-use crate::session::{self, Session};
+use crate::session::{self, IfMissing, Opening, Session};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 use crate::{Clock, Error, Listener, Options, Recovery};
@@ -118,7 +118,8 @@ pub(crate) fn serve(
         crate::vfs::expect_parent(dir)?;
         privacy::prepare_new_store(dir)?;
     }
-    let db = session::lock_and_open(args, /* create */ true, set)?;
+    let db =
+        session::lock_and_open(&args.store, Opening::new(IfMissing::Create).with_options(&set))?;
     serve_args.compression.replace_saved(&db)?;
     match serve_args.log {
         Some(_) => log_recovery(db.recovery(), dir),
@@ -313,7 +314,7 @@ fn node_options(
 fn check(args: &Args, options: &ServerOptions, session: &Session, out: &mut Output) -> CliResult {
     options.check()?;
     let dir = args.store.dir()?;
-    let db = match session::read(args, session, out, Ok) {
+    let db = match session.native().read(out, |db| Ok(db.clone())) {
         Err(CommandError::Engine(Error::NoStore { .. }))
             if is_vacant(dir) && !args.store.no_create =>
         {
@@ -322,7 +323,7 @@ fn check(args: &Args, options: &ServerOptions, session: &Session, out: &mut Outp
         opened => Some(opened?),
     };
     if let Some(options) = &options.cluster {
-        cluster::check(db.as_deref(), dir, options)?;
+        cluster::check(db.as_ref(), dir, options)?;
     }
 
     if let Some(backup_dir) = &options.backup_dir {

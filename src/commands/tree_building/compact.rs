@@ -10,7 +10,7 @@ use crate::cli::{
 };
 use crate::commands::inspection::lsm;
 use crate::commands::rescue::undo_file;
-use crate::session::{self, Session};
+use crate::session::{self, Ending, IfMissing, Opening, Session, Writer};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs as _};
 use crate::{Db, Error, KeyInterval, LevelStats};
@@ -89,36 +89,56 @@ fn compact_scope(
     session: &Session,
     out: &mut Output,
 ) -> CliResult<Compacted> {
-    #[cfg(all(feature = "server", unix))]
-    if session::is_served(args.store.dir()?) {
-        if compression.is_given() {
-            let what = "a server has the store open; to change the compression, restart the server with --compression";
-            return Err(CommandError::Usage(what.to_owned()));
-        }
-        return compact_via_server(args, scope, session, out);
+    let set = |options| compression.apply(options);
+    let mut opening = Opening::new(IfMissing::Fail);
+    if compression.is_given() {
+        opening = opening.with_options(&set);
     }
 
-    if let Some(warning) = compression.warning() {
-        out.warn(warning);
+    let mut shutdown = None;
+    let compacted = session.write(opening, out, |writer, out| match writer {
+        Writer::Local(db) => {
+            if let Some(warning) = compression.warning() {
+                out.warn(warning);
+            }
+            session::check_keyspace(session, db, out)?;
+            compression.replace_saved(db)?;
+            // From here on, a signal cancels the running compaction and closes the store cleanly.
+            compact_locally(args, scope, db, shutdown.insert(ShutdownGuard::begin()), out)
+        }
+        #[cfg(all(feature = "server", unix))]
+        Writer::Served(_) if compression.is_given() => {
+            let what = "a server has the store open; to change the compression, restart the server with --compression";
+            Err(CommandError::Usage(what.to_owned()))
+        }
+        #[cfg(all(feature = "server", unix))]
+        Writer::Served(server) => compact_via_server(args, scope, server, session, out),
+    })?;
+
+    session.close(Ending::Maintained)?;
+    if let Some(shutdown) = shutdown {
+        shutdown.check()?;
     }
-    let db = if compression.is_given() {
-        session.reopen(args, /* create */ false, out, |options| compression.apply(options))?
-    } else {
-        session.open(args, /* create */ false, out)?
-    };
-    session::check_keyspace(args, &db, out)?;
-    compression.replace_saved(&db)?;
+    Ok(compacted)
+}
+
+fn compact_locally(
+    args: &Args,
+    scope: &Scope,
+    db: &Db,
+    shutdown: &ShutdownGuard,
+    out: &mut Output,
+) -> CliResult<Compacted> {
     let range = match &scope.range {
-        Some(range) => range::in_keyspace(session::existing_keyspace(args, &db)?, range.clone()),
+        Some(range) => {
+            range::in_keyspace(session::existing_keyspace(&args.store, db)?, range.clone())
+        }
         None => KeyInterval::default(),
     };
 
-    // From here on, a signal cancels the running compaction and closes the store cleanly.
-    let shutdown = ShutdownGuard::begin();
     let before = lsm::total(&db.tables());
     let flushed = if scope.is_empty() { 0 } else { db.stats().memtable_entries };
     if !scope.is_empty() {
-        let db: &Db = &db;
         let work = || {
             if scope.erases_history {
                 db.erase_history()
@@ -126,15 +146,12 @@ fn compact_scope(
                 db.compact(range::bounds(&range))
             }
         };
-        run(db, Some(estimated_input_bytes(db, &range)), &work, &shutdown, out)?;
+        run(db, Some(estimated_input_bytes(db, &range)), &work, shutdown, out)?;
     }
 
     let after = lsm::total(&db.tables());
     let counters = db.stats().compaction_counters().map(|(_, figure)| figure);
-    let has_open_undo = db.undo_room().is_some();
-    session.close(db, /* no_sync */ false, out)?;
-    shutdown.check()?;
-    Ok(Compacted { before, after, flushed, counters, has_open_undo })
+    Ok(Compacted { before, after, flushed, counters, has_open_undo: db.undo_room().is_some() })
 }
 
 /// Runs the compaction in the server that has the store open. The statistics include work that the
@@ -143,18 +160,15 @@ fn compact_scope(
 fn compact_via_server(
     args: &Args,
     scope: &Scope,
+    server: &mut session::served::ServedStore,
     session: &Session,
     out: &mut Output,
 ) -> CliResult<Compacted> {
-    use crate::cli::waiting;
-    use crate::session::remote::RemoteStore;
-
-    let read_totals =
-        |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
-    let (before, flushed) = session::read(args, session, out, read_totals)?;
+    let read_totals = |db: &Db| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
+    let (before, flushed) = session.native().read(out, read_totals)?;
     if scope.is_empty() {
         // The server would take an empty end for a missing one.
-        let has_open_undo = RemoteStore::has_open_undo(args)?;
+        let has_open_undo = server.has_open_undo()?;
         return Ok(Compacted {
             before,
             after: before,
@@ -164,24 +178,27 @@ fn compact_via_server(
         });
     }
 
-    let mut words = Vec::new();
-    if let Some(KeyInterval { from, to }) = &scope.range {
-        words.push(args.store.keyspace_name().as_bytes());
-        words.push(from.as_deref().unwrap_or_default());
-        words.push(to.as_deref().unwrap_or_default());
-    }
+    let mut words = scope.range.as_ref().map_or(Vec::new(), |range| range_words(args, range));
     // The default is spelt out, because it was the opposite in a server that is not upgraded yet.
     words.push(if scope.erases_history { b"ERASEHISTORY" } else { b"KEEPHISTORY" });
-    let counters = RemoteStore::compact(args, &words)?;
-    let Some(Ok(counters)) = counters.map(<[u64; 6]>::try_from) else {
-        let why = std::io::ErrorKind::ConnectionReset.into();
-        return Err(CommandError::trying("talk to the server that has the store open")(why));
-    };
+    let counters = server.compact(&words)?;
 
     let dir = args.store.dir()?;
-    let after = lsm::total(&waiting::retry_while_moved(|| Db::open_read_only(dir))?.tables());
-    let has_open_undo = RemoteStore::has_open_undo(args)?;
-    Ok(Compacted { before, after, flushed, counters, has_open_undo })
+    let db = crate::cli::waiting::retry_while_moved(|| Db::open_read_only(dir))?;
+    let has_open_undo = match server.has_open_undo() {
+        // The server has stopped, but its compaction must not be repeated.
+        Err(CommandError::Disconnected(_)) => db.undo_room().is_some(),
+        answer => answer?,
+    };
+    Ok(Compacted { before, after: lsm::total(&db.tables()), flushed, counters, has_open_undo })
+}
+
+/// Returns the arguments with which a server's request selects a range in the keyspace of `--in`.
+#[cfg(all(feature = "server", unix))]
+pub(super) fn range_words<'a>(args: &'a Args, range: &'a KeyInterval) -> Vec<&'a [u8]> {
+    let from = range.from.as_deref().unwrap_or_default();
+    let to = range.to.as_deref().unwrap_or_default();
+    vec![args.store.keyspace_name().as_bytes(), from, to]
 }
 
 /// Runs `work` in a separate thread while this one shows progress and checks for signals. Returns

@@ -1,14 +1,12 @@
 //! `config`: shows and changes the settings that a store has saved.
 
-use std::rc::Rc;
-
 use strum::VariantArray as _;
 
 use crate::cli::args::compression::zstd_warning;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields, size};
 use crate::dump::settings::json_fields;
 use crate::inspect::CLUSTER_LOG;
-use crate::session::{self, Session};
+use crate::session::{Ending, IfMissing, Opening, Session, Writer};
 use crate::{Clock, Db, Options, Setting, Settings};
 
 /// Saves the changes, which have the form `NAME=VALUE`. Without changes, it shows the settings.
@@ -19,7 +17,7 @@ pub(crate) fn config(
     out: &mut Output,
 ) -> CliResult {
     if changes.is_empty() {
-        return show(args, session, out);
+        return show(session, out);
     }
 
     // Check the changes first, so that a mistake creates no store.
@@ -31,15 +29,12 @@ pub(crate) fn config(
         out.warn(warning);
     }
 
-    #[cfg(all(feature = "server", unix))]
-    if session::remote::RemoteStore::save_settings(args, changes)? {
-        confirm(changes, changed, out);
-        out.warn("a server has the store open; the change takes effect when the server restarts");
-        return out.end(Status::Done, fields!(changes: changes.len(), awaits_restart: true));
-    }
-    save(args, changes, out)?;
+    let awaits_restart = save(args, changes, session, out)?;
     confirm(changes, changed, out);
-    out.end(Status::Done, fields!(changes: changes.len(), awaits_restart: false))
+    if awaits_restart {
+        out.warn("a server has the store open; the change takes effect when the server restarts");
+    }
+    out.end(Status::Done, fields!(changes: changes.len(), awaits_restart))
 }
 
 /// Says what was saved, so that a size without its unit is noticed.
@@ -53,29 +48,38 @@ fn confirm(changes: &[String], changed: Settings, out: &mut Output) {
     }
 }
 
-fn save(args: &Args, changes: &[String], out: &mut Output) -> CliResult<()> {
+/// Saves the changes. Returns whether a server has saved them, which goes on with its old settings.
+fn save(args: &Args, changes: &[String], session: &Session, out: &mut Output) -> CliResult<bool> {
     // Saving settings writes no key, so it is safe in the store of a stopped cluster member.
-    let dir = args.store.dir()?;
-    let is_member = dir.join(CLUSTER_LOG).exists();
+    let is_member = args.store.dir()?.join(CLUSTER_LOG).exists();
     let set =
         |options: Options| options.clock(if is_member { Clock::Written } else { Clock::System });
-    let db = session::lock_and_open(args, /* create */ true, set)?;
-    session::report_recovery(db.recovery(), dir, out);
-    db.save_settings(|settings| settings.apply_all(changes))?;
+    let opening = Opening::new(IfMissing::Create).with_options(&set);
 
-    let compression = db.settings()?.bottom_compression.unwrap_or_default();
-    let changes_format = compression != db.bottom_compression();
-    db.close()?;
+    let mut changes_format = false;
+    let awaits_restart = session.write(opening, out, |writer, _| match writer {
+        Writer::Local(db) => {
+            db.save_settings(|settings| settings.apply_all(changes))?;
+            let compression = db.settings()?.bottom_compression.unwrap_or_default();
+            changes_format = compression != db.bottom_compression();
+            Ok(false)
+        }
+        #[cfg(all(feature = "server", unix))]
+        Writer::Served(server) => server.save_settings(changes).map(|()| true),
+    })?;
+    session.close(Ending::Maintained)?;
 
     if changes_format {
-        // Opening the store moves the new compression to the manifest, where older programs see it.
-        session::lock_and_open(args, /* create */ false, set)?.close()?;
+        // Opening the store moves the new compression to the manifest, where older programs see it. A
+        // server that has started meanwhile has done so too.
+        session.write(opening, out, |_, _| Ok(()))?;
+        session.close(Ending::Maintained)?;
     }
-    Ok(())
+    Ok(awaits_restart)
 }
 
-fn show(args: &Args, session: &Session, out: &mut Output) -> CliResult {
-    let saved = session::read(args, session, out, |db: Rc<Db>| db.settings())?;
+fn show(session: &Session, out: &mut Output) -> CliResult {
+    let saved = session.native().read(out, Db::settings)?;
     let effective = saved.or(Options::default_settings());
 
     let mut saved_count = 0;

@@ -1,17 +1,18 @@
 //! `flush`: writes the memtable to an SSTable.
 
-use crate::cli::{Args, CliResult, Output, Status, fields};
-use crate::session::Session;
+use crate::cli::{CliResult, Output, Status, fields};
+use crate::session::{Ending, IfMissing, Opening, Session, Writer};
 
 /// Flushes the data that is only in the WAL to an SSTable.
-pub(crate) fn flush(args: &Args, session: &Session, out: &mut Output) -> CliResult {
-    #[cfg(all(feature = "server", unix))]
-    if let Some(counts) = crate::session::remote::RemoteStore::compact(args, &[b"LOG"])? {
-        return out.end(Status::Done, fields!(tables: counts.first()));
-    }
-    let db = session.open(args, /* create */ false, out)?;
-    db.flush()?;
-    let tables = db.tables().len();
-    session.close(db, /* no_sync */ false, out)?;
+pub(crate) fn flush(session: &Session, out: &mut Output) -> CliResult {
+    let tables = session.write(Opening::new(IfMissing::Fail), out, |writer, _| match writer {
+        Writer::Local(db) => {
+            db.flush()?;
+            Ok(db.tables().len())
+        }
+        #[cfg(all(feature = "server", unix))]
+        Writer::Served(server) => server.flush(),
+    })?;
+    session.close(Ending::Maintained)?;
     out.end(Status::Done, fields!(tables))
 }

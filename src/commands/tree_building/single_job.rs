@@ -6,8 +6,8 @@ use crate::cli::{
     Args, ByteString, CliResult, Output, ShutdownGuard, Status, TextTable, fields, plural, range,
     size,
 };
-use crate::session::{self, Session};
-use crate::{Action, Cause, JobReport, JobTable, KeyInterval, Level};
+use crate::session::{self, Ending, IfMissing, Opening, Session, Writer};
+use crate::{Action, Cause, JobReport, JobTable, KeyInterval, Level, Options};
 
 /// Runs or predicts the job, and prints it.
 pub(crate) fn run_single_job(
@@ -26,7 +26,7 @@ pub(crate) fn run_single_job(
     let is_partial = args.store.keyspace.is_some() || range != KeyInterval::default();
     let range = is_partial.then_some(range);
 
-    let names = session::read(args, session, out, |db| Ok(db.snapshot().keyspace_names()))?;
+    let names = session.native().read(out, |db| Ok(db.snapshot().keyspace_names()))?;
     out.data.keyspaces = names.unwrap_or_default();
     let is_empty = range.as_ref().is_some_and(range::is_empty);
     let report = if is_empty { None } else { request(args, options, range, session, out)? };
@@ -55,51 +55,43 @@ fn request(
     session: &Session,
     out: &mut Output,
 ) -> CliResult<Option<JobReport>> {
-    #[cfg(all(feature = "server", unix))]
-    if session::is_served(args.store.dir()?) {
-        return request_from_server(args, options, range.as_ref());
-    }
-
     // Without this option, the worker would go on with the jobs that this one makes due.
-    let db = session.reopen(args, /* create */ false, out, |it| it.auto_compact(false))?;
-    let shutdown = ShutdownGuard::begin();
-    let report = (|| {
-        session::check_keyspace(args, &db, out)?;
-        let range = match range {
-            Some(range) => range::in_keyspace(session::existing_keyspace(args, &db)?, range),
-            None => KeyInterval::default(),
-        };
-        let db: &crate::Db = &db;
-        let level = options.level.map(Level);
-        let work = || db.single_job(level, range::bounds(&range), options.dry_run);
-        compact::run(db, /* input_bytes */ None, &work, &shutdown, out)
-    })();
+    let set = |options: Options| options.auto_compact(false);
+    let opening = Opening::new(IfMissing::Fail).with_options(&set);
 
-    // The next command of a script must not inherit the option.
-    drop(db);
-    session.release()?;
-    shutdown.check()?;
-    Ok(report?.flatten())
-}
+    let mut shutdown = None;
+    let report = session.write(opening, out, |writer, out| match writer {
+        Writer::Local(db) => {
+            let shutdown = shutdown.insert(ShutdownGuard::begin());
+            session::check_keyspace(session, db, out)?;
+            let range = match &range {
+                Some(range) => {
+                    range::in_keyspace(session::existing_keyspace(&args.store, db)?, range.clone())
+                }
+                None => KeyInterval::default(),
+            };
+            let level = options.level.map(Level);
+            let work = || db.single_job(level, range::bounds(&range), options.dry_run);
+            Ok(compact::run(db, /* input_bytes */ None, &work, shutdown, out)?.flatten())
+        }
+        #[cfg(all(feature = "server", unix))]
+        Writer::Served(server) => {
+            let level = options.level.map(|level| level.to_string());
+            let mut words: Vec<&[u8]> = Vec::new();
+            if options.dry_run {
+                words.push(b"DRYRUN");
+            }
+            words.extend(level.as_ref().map(String::as_bytes));
+            words.extend(range.iter().flat_map(|range| compact::range_words(args, range)));
+            server.compact_step(&words)
+        }
+    });
 
-#[cfg(all(feature = "server", unix))]
-fn request_from_server(
-    args: &Args,
-    options: SingleJobArgs,
-    range: Option<&KeyInterval>,
-) -> CliResult<Option<JobReport>> {
-    let level = options.level.map(|level| level.to_string());
-    let mut words: Vec<&[u8]> = Vec::new();
-    if options.dry_run {
-        words.push(b"DRYRUN");
+    session.close(Ending::Released)?;
+    if let Some(shutdown) = shutdown {
+        shutdown.check()?;
     }
-    words.extend(level.as_ref().map(String::as_bytes));
-    if let Some(KeyInterval { from, to }) = range {
-        words.push(args.store.keyspace_name().as_bytes());
-        words.push(from.as_deref().unwrap_or_default());
-        words.push(to.as_deref().unwrap_or_default());
-    }
-    session::remote::RemoteStore::compact_step(args, &words)
+    report
 }
 
 fn print(report: &JobReport, out: &mut Output) -> CliResult {

@@ -30,6 +30,8 @@ pub(crate) struct Connection {
     /// Whether the client has closed its sending side. Requests already received are still
     /// answered.
     is_read_closed: bool,
+    /// Whether the stopping server has shut the input; see [`Connection::shut_input`].
+    pub(crate) is_input_shut: bool,
     pub(crate) is_closed: bool,
     /// How many bytes of the client's output have been sent.
     sent: usize,
@@ -57,6 +59,7 @@ impl Connection {
             is_readable: true,
             is_writable: true,
             is_read_closed: false,
+            is_input_shut: false,
             is_closed: false,
             sent: 0,
             block_reason: BlockReason::Input,
@@ -78,6 +81,19 @@ impl Connection {
         if event.is_write_closed() {
             self.info.lock().is_gone = true;
         }
+    }
+
+    /// Whether the client has come through the Unix socket in the store's directory.
+    pub(crate) fn is_local(&self) -> bool {
+        self.info.lock().is_owner
+    }
+
+    /// Makes the client's further sends fail. The requests that have arrived are still answered.
+    pub(crate) fn shut_input(&mut self) {
+        crate::sys::sockets::shut_input(self.socket.as_fd());
+        self.is_input_shut = true;
+        self.is_read_closed = true;
+        self.is_readable = true;
     }
 
     /// Whether the socket may have data to read.

@@ -279,6 +279,7 @@ impl EventLoop {
         let Some(node) = state.node.get() else { return };
         let Some(connection) = &mut self.connections[index] else { return };
         let socket = connection.socket.as_fd().try_clone_to_owned();
+        let is_local = connection.is_local();
         let output = connection.unsent().to_vec();
         let Some(client) = &mut connection.client else { return };
         let session = ForwardedSession::capture(&client.session, &state);
@@ -306,7 +307,17 @@ impl EventLoop {
                 node.hand_back(moved, handback);
             } else {
                 let revoked = state.users.revocation(client.session.user.as_ref());
-                node.forward_until(moved, handback, revoked);
+                // The proxy keeps this descriptor until it ends, so that a stopping server can shut its input.
+                let local =
+                    if is_local { moved.socket.try_clone().ok().map(Arc::new) } else { None };
+                if let Some(socket) = &local {
+                    self.forwarded_local.retain(|it| it.strong_count() > 0);
+                    self.forwarded_local.push(Arc::downgrade(socket));
+                }
+                node.forward_until(moved, handback, async move {
+                    let _local = local;
+                    revoked.await;
+                });
             }
         }
         self.close(index);

@@ -9,7 +9,9 @@ use mio::Events;
 use super::*;
 use crate::server::admin::handover::HANDOVER_PAUSE_MS;
 use crate::server::network::listener_state::ListenerState;
+use crate::server::request_error::STOPPING;
 use crate::server::store::reopening::reopen;
+use crate::sys::sockets::shut_input;
 
 /// How long the server goes on sending replies when it stops.
 const SHUTDOWN_GRACE_MS: u64 = 5000;
@@ -115,13 +117,17 @@ impl EventLoop {
         for index in 0..self.connections.len() {
             self.schedule(index);
         }
+        self.run_once(events, 0)?;
+        self.is_closing = true;
+        self.shut_local_inputs();
         while self.has_pending_work() && self.state.ticks_ms() < began_ms + SHUTDOWN_GRACE_MS {
-            self.run_once(events, 50)?;
-            self.is_closing = true;
+            self.run_once(events, STOP_POLL_MS)?;
             if self.state.ticks_ms() > stopped_ms + SCRIPTS_MS {
                 self.state.scripts.close();
             }
         }
+
+        self.reject_leaderless_local_clients();
 
         self.state.is_drained.store(true, Ordering::Release);
         self.state.log.tick();
@@ -131,9 +137,40 @@ impl EventLoop {
         }
     }
 
+    /// Shuts the input of every client on the Unix socket. From then on, a request is either in this
+    /// process and gets its reply, or its send fails. `beach` therefore knows whether it may repeat a write.
+    fn shut_local_inputs(&mut self) {
+        for index in 0..self.connections.len() {
+            if let Some(connection) = &mut self.connections[index]
+                && connection.is_local()
+            {
+                connection.shut_input();
+                self.schedule(index);
+            }
+        }
+        for socket in self.forwarded_local.iter().filter_map(Weak::upgrade) {
+            shut_input(&*socket);
+        }
+    }
+
+    /// Tells the local clients that still wait for a leader that their request has not run.
+    fn reject_leaderless_local_clients(&mut self) {
+        for connection in self.connections.iter_mut().flatten() {
+            if connection.is_input_shut
+                && connection.block_reason == BlockReason::Leader
+                && let Some(client) = &mut connection.client
+            {
+                reject_next(client, &self.state, STOPPING);
+                connection.write();
+            }
+        }
+    }
+
     /// Whether any request is unfinished, or any reply is unsent.
     fn has_pending_work(&self) -> bool {
-        self.connections.iter().flatten().any(Connection::has_output)
+        let is_pending = |it: &Connection| it.has_output() || (it.is_input_shut && it.may_read());
+        self.connections.iter().flatten().any(is_pending)
+            || self.forwarded_local.iter().any(|socket| socket.strong_count() > 0)
             || self.clients_on_workers > 0
             || self.is_committing
             || self.is_confirming

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use crate::cli::{Args, CliResult, Output};
-use crate::session::remote::RemoteStore;
+use crate::session::{self, Session};
 use crate::{Trace, TracePlace};
 
 #[derive(Deserialize)]
@@ -18,15 +18,16 @@ struct Reply {
 pub(super) fn trace(
     args: &Args,
     key: &[u8],
+    session: &Session,
     out: &mut Output,
 ) -> CliResult<Option<(Trace, Option<usize>)>> {
-    let Some(mut server) = RemoteStore::for_read(args, out)? else { return Ok(None) };
+    session.native().ask_server(out, |server, out| {
     let reply = server.explain(key)?.and_then(|json| serde_json::from_slice(&json).ok());
     let Some(Reply { mut trace, value_size }) = reply else {
         out.hint("the server could not trace the get; tracing it in this process instead, with an empty cache");
         return Ok(None);
     };
-    server.check_keyspace(args, out)?;
+    session::check_served_keyspace(session, server, out)?;
 
     for step in &mut trace.steps {
         if let TracePlace::Table { path, .. } = &mut step.place {
@@ -34,4 +35,5 @@ pub(super) fn trace(
         }
     }
     Ok(Some((trace, value_size)))
+})
 }
