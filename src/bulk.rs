@@ -24,6 +24,7 @@
 //! name. Each of these parts is preceded by its length (4 bytes, little-endian).
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
+pub(crate) mod args;
 mod csv;
 mod documents;
 mod formulas;
@@ -39,7 +40,7 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
-use crate::cli::args::{Format, SheetArgs};
+use crate::bulk::args::{Format, SheetArgs};
 use crate::cli::plural;
 use crate::text::charset::Input;
 use crate::text::excerpt;

@@ -1,6 +1,6 @@
 //! What all programs share: options, output, exit statuses and signals.
 //!
-//! Every program starts through [`run_parsed`], so that these behave the same everywhere. Code that only
+//! Every program starts through `run_parsed`, so that these behave the same everywhere. Code that only
 //! one program needs belongs in `commands`, `dump` or `crash`, and this module uses none of them.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
@@ -26,13 +26,13 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use crate::runtime::limits;
-use args::command_table::IfClosed;
+use output::IfClosed;
 
 // Re-exports that nearly every command uses.
 pub(crate) use crate::text::json::{KeyFields, Nullable};
 pub(crate) use crate::text::units::{counted, plural, size};
 pub(crate) use crate::text::{ByteString, Decoder, Encoding, ValueDecoder, encode, fields};
-pub(crate) use args::{Args, Common};
+pub(crate) use args::Common;
 pub(crate) use exit::{CliResult, CommandError, Status};
 #[cfg(target_family = "wasm")]
 pub(crate) use no_progress::NoBar as ProgressBar;
@@ -43,14 +43,14 @@ pub(crate) use signals::ShutdownGuard;
 pub(crate) use text_table::TextTable;
 
 /// Runs a program other than `beach` with these arguments, the program's name first.
-pub(crate) fn run_program<A: clap::Parser>(
+pub(crate) fn run_program<A: args::ProgramArgs>(
     words: impl IntoIterator<Item = OsString>,
     common: fn(&A) -> &Common,
     work: impl FnOnce(&A, &mut Output) -> CliResult,
 ) -> ExitCode {
     let work = |parsed: &args::Parsed<A>, out: &mut Output| {
-        out.set_if_closed(IfClosed::of_program(&parsed.path));
-        for ignored in args::ignored::of_program(&parsed.path, common(&parsed.args)) {
+        out.set_if_closed(parsed.if_closed);
+        for ignored in parsed.ignored(common(&parsed.args)) {
             out.warn(ignored);
         }
         work(&parsed.args, out)

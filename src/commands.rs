@@ -10,7 +10,7 @@
 //! | `serving` | `serve`, `cluster`, `user` and `cert` |
 //! | `learning` | `tour`, `play`, `bench`, `man` and `completions` |
 //!
-//! A command reaches its store only through its [`Session`].
+//! A command reaches its store only through its `Session`.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 mod data;
@@ -23,7 +23,9 @@ mod serving;
 mod tree_building;
 
 // The parts that several groups share.
+pub(crate) mod args;
 mod atomic_file;
+mod command_table;
 mod input;
 #[cfg(not(target_family = "wasm"))]
 mod prompt;
@@ -34,10 +36,11 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::cli::args::Verb;
-use crate::cli::args::command_table::{self, Command, Foreign, GlobalOption, IfClosed, Route, Row};
-use crate::cli::{self, Args, CliResult, CommandError, Output, args};
-use crate::session::Session;
+use crate::cli::args::GlobalOption;
+use crate::cli::{self, CliResult, CommandError, Output};
+use crate::commands::args::{Args, Verb};
+use crate::commands::command_table::{Command, Foreign, Row};
+use crate::session::{Route, Session};
 use crate::shell_command::ShellCommand;
 use crate::{Error, dump};
 use data::{delete, keyspaces, kv, scan};
@@ -81,7 +84,7 @@ pub fn run_with_server(words: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 fn run_process(parsed: Result<Args, clap::Error>, dispatch: Dispatch) -> ExitCode {
     let work = |args: &Args, out: &mut Output| {
-        out.set_if_closed(IfClosed::of(args));
+        out.set_if_closed(args.if_closed());
         run_command(args, None, dispatch, out)
     };
     cli::run_parsed(parsed, |args| &args.common, work)
@@ -129,8 +132,8 @@ fn run_command(
         dispatch(args, verb, session, out).map_err(with_served_commands)
     };
     match script {
-        Some(script) => script.nested(&args.store, &args.common, row, run),
-        None => run(&Session::new(&args.store, &args.common, row)),
+        Some(script) => script.nested(&args.store, &args.common, row.needs(), run),
+        None => run(&Session::new(&args.store, &args.common, row.needs())),
     }
 }
 

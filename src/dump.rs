@@ -9,6 +9,7 @@
 //! finds to a view, which prints it. The reader does not ask which view it serves.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
+pub(crate) mod args;
 mod finding_text;
 mod foreign_log;
 mod foreign_value;
@@ -38,12 +39,12 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::cli::args::{DumpProgram, ManifestArgs, TableArgs, WalArgs};
 use crate::cli::output::{PLAIN, RED, Style};
 use crate::cli::{
     CliResult, CommandError, KeyFields, Output, Status, fields, finding, path_advice, plural,
     run_program, waiting,
 };
+use crate::dump::args::{DumpProgram, ManifestArgs, TableArgs, WalArgs};
 use crate::foreign::store::dialect_of;
 use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::open_files::FileOpener;

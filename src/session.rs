@@ -14,6 +14,7 @@
 //!   has not been sent takes the new route. A write that has been sent is never repeated.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
+mod args;
 #[cfg(all(feature = "server", unix))]
 mod connection;
 mod creation;
@@ -23,6 +24,7 @@ mod keyspaces;
 pub(crate) mod listed_keys;
 mod local;
 pub(crate) mod native;
+mod needs;
 pub(crate) mod pairs;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) mod pause;
@@ -36,9 +38,7 @@ use std::cell::RefCell;
 use std::path::Path;
 
 use crate::Db;
-use crate::cli::args::StoreArgs;
-use crate::cli::args::command_table::{Command, GlobalOption, Route, Row};
-use crate::cli::args::ignored::IgnoredOption;
+use crate::cli::args::{GlobalOption, IgnoredOption};
 use crate::cli::{CliResult, CommandError, Common, Output};
 use crate::foreign::format::dialect::Dialect;
 use crate::foreign::store::dialect_of;
@@ -49,6 +49,7 @@ use native::NativeStore;
 #[cfg(all(feature = "server", unix))]
 use served::ServedStore;
 
+pub(crate) use args::StoreArgs;
 pub(crate) use creation::awaits_creation;
 #[cfg(all(feature = "server", unix))]
 pub(crate) use keyspaces::check_served_keyspace;
@@ -58,6 +59,7 @@ pub(crate) use keyspaces::{
 };
 pub(crate) use local::{Ending, IfMissing, Opening, durability, exclude_writers, lock_and_open};
 pub(crate) use native::view;
+pub(crate) use needs::{Needs, Route, UnknownKeyspace};
 pub(crate) use recovery::{report_dropped, report_recovery};
 
 /// A write chooses its route at most this often. Each further choice follows a start or a stop of a server.
@@ -68,7 +70,7 @@ pub(crate) struct Session {
     /// The options that name the store and its keyspace.
     options: StoreArgs,
     common: Common,
-    row: Row,
+    needs: Needs,
     /// Whether the command is a line of a script. The store then stays open for the next line.
     is_script: bool,
     /// The engine that wrote the store, unless that was BeachDB.
@@ -99,8 +101,8 @@ pub(crate) enum Writer<'s> {
 
 impl Session {
     /// Begins the session of a command line, and finds out which engine wrote its store.
-    pub(crate) fn new(options: &StoreArgs, common: &Common, row: Row) -> Session {
-        let mut session = Session::unexamined(options, common, row);
+    pub(crate) fn new(options: &StoreArgs, common: &Common, needs: Needs) -> Session {
+        let mut session = Session::unexamined(options, common, needs);
         session.detect_engine();
         session
     }
@@ -108,14 +110,14 @@ impl Session {
     /// Begins the session of a script, which holds the store between two lines.
     #[cfg(not(target_family = "wasm"))]
     pub(crate) fn for_script(options: &StoreArgs, common: &Common) -> Session {
-        Session { is_script: true, ..Session::unexamined(options, common, Command::Help.row()) }
+        Session { is_script: true, ..Session::unexamined(options, common, Needs::NONE) }
     }
 
-    fn unexamined(options: &StoreArgs, common: &Common, row: Row) -> Session {
+    fn unexamined(options: &StoreArgs, common: &Common, needs: Needs) -> Session {
         Session {
             options: options.clone(),
             common: common.clone(),
-            row,
+            needs,
             is_script: false,
             foreign_engine: None,
             local: RefCell::default(),
@@ -125,7 +127,7 @@ impl Session {
     }
 
     fn detect_engine(&mut self) {
-        if !matches!(self.row.route, Route::NoStore | Route::Program)
+        if !matches!(self.needs.route, Route::NoStore | Route::Program)
             && self.local.get_mut().is_none()
             && let Some(dir) = self.options.dir_if_given()
         {
@@ -139,15 +141,15 @@ impl Session {
         &self,
         options: &StoreArgs,
         common: &Common,
-        row: Row,
+        needs: Needs,
         work: impl FnOnce(&Session) -> CliResult<T>,
     ) -> CliResult<T> {
         let is_same_store = |local: &LocalStore| Some(local.dir()) == options.dir_if_given();
-        if !row.shares_store() || !self.local.borrow().as_ref().is_some_and(is_same_store) {
+        if !needs.shares_store || !self.local.borrow().as_ref().is_some_and(is_same_store) {
             self.close(Ending::Released)?;
         }
 
-        let mut inner = Session::unexamined(options, common, row);
+        let mut inner = Session::unexamined(options, common, needs);
         inner.is_script = self.is_script;
         inner.local.swap(&self.local);
         inner.detect_engine();
@@ -164,7 +166,7 @@ impl Session {
     ) -> CliResult<T> {
         let mut options = self.options.clone();
         options.keyspace = name.map(str::to_owned);
-        self.nested(&options, &self.common, self.row, work)
+        self.nested(&options, &self.common, self.needs, work)
     }
 
     pub(crate) fn is_script(&self) -> bool {
@@ -183,14 +185,14 @@ impl Session {
     /// cluster member catch up if the command reads keys from its files.
     pub(crate) fn prepare(&self, out: &mut Output) -> CliResult<()> {
         out.source.engine = self.foreign_engine.map(Dialect::id);
-        let dir = self.options.dir_if_given().filter(|_| self.row.route != Route::NoStore);
+        let dir = self.options.dir_if_given().filter(|_| self.needs.route != Route::NoStore);
         let Some(dir) = dir else { return Ok(()) };
 
         if self.foreign_engine.is_none() {
             self.warn_of_merge_options(out);
         }
-        if self.row.writes_through_server()
-            && self.row.uses(GlobalOption::OldLogs)
+        if self.needs.writes_through_server
+            && self.needs.uses(GlobalOption::OldLogs)
             && self.options.gives(GlobalOption::OldLogs)
             && is_served(dir)
         {
@@ -198,7 +200,7 @@ impl Session {
             out.warn(IgnoredOption::new(GlobalOption::OldLogs, context));
         }
 
-        if matches!(self.row.route, Route::Snapshot | Route::Versions) {
+        if matches!(self.needs.route, Route::Snapshot | Route::Versions) {
             self.catch_up(dir, out)?;
         }
         Ok(())
@@ -209,7 +211,7 @@ impl Session {
         use GlobalOption::{MergeDelimiter, MergeOperator, TrustComparator};
 
         for option in [MergeOperator, MergeDelimiter, TrustComparator] {
-            if self.row.uses(option) && self.options.gives(option) {
+            if self.needs.uses(option) && self.options.gives(option) {
                 out.warn(IgnoredOption::new(option, "on a BeachDB store"));
             }
         }
@@ -220,7 +222,7 @@ impl Session {
     pub(crate) fn catch_up(&self, dir: &Path, out: &mut Output) -> CliResult<()> {
         #[cfg(all(feature = "server", unix))]
         {
-            let allows_stale = self.options.allow_stale || self.row.route == Route::Versions;
+            let allows_stale = self.options.allow_stale || self.needs.route == Route::Versions;
             staleness::catch_up(dir, self.options.wait, allows_stale, out)?;
         }
         Ok(())

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use super::{DUMP_VERSION, DumpItem, InputRecord, Record, Total, list_first_names};
 use crate::Attributes;
-use crate::cli::args::SheetArgs;
+use crate::bulk::args::SheetArgs;
 use crate::operation::{parse_record, whole_number};
 use crate::text::excerpt;
 use crate::text::json::{self, ByteString, RawFields, fields};

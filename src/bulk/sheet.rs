@@ -7,7 +7,7 @@ use std::hash::Hash;
 use super::rows::{self, Cells, Quotes, Row};
 use super::{InputError, InputRecord, Lines, list_first_names};
 use crate::VALUE_SIZE_MAX;
-use crate::cli::args::{Format, SheetArgs};
+use crate::bulk::args::{Format, SheetArgs};
 use crate::cli::plural;
 use crate::text::encode::{Encoding, excerpt};
 

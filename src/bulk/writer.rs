@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::{DUMP_VERSION, INCOMPLETE, Record, RecordSum, Total, csv, ndjson, tsv};
-use crate::cli::args::Format;
+use crate::bulk::args::Format;
 use crate::cli::fields;
 use crate::text::charset::BOM;
 

@@ -53,6 +53,8 @@ pub(crate) const BLUE: Style = AnsiColor::Blue.on_default();
 pub(crate) const MAGENTA: Style = AnsiColor::Magenta.on_default();
 pub(crate) const CYAN: Style = AnsiColor::Cyan.on_default();
 
+pub(crate) use closed_pipe::IfClosed;
+
 /// Most lines of text fit into this many bytes.
 const USUAL_LINE_SIZE: usize = 256;
 

@@ -180,7 +180,7 @@ pub(crate) fn overlaps(range: &KeyInterval, table: &TableMeta) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args;
+    use crate::commands::args;
 
     fn range(words: &[&str]) -> KeyInterval {
         let line = ["beach", "scan"].iter().chain(words).map(OsString::from);
@@ -198,11 +198,10 @@ mod tests {
         assert_eq!(range(&[]), KeyInterval::default());
         assert_eq!(bounds(&range(&[])), (Bound::Unbounded, Bound::Unbounded));
 
-        let args = |words: &[&str]| args::parse_beach(words.iter().map(OsString::from)).unwrap();
-        let users = within(&args(&["beach", "--in", "users", "scan"]), Keyspace(2), range(&[]));
+        let users = within(/* has_keyspace */ true, Keyspace(2), range(&[]));
         assert_eq!(users, KeyInterval::prefix(b"\xff\xff\x02"));
         assert_eq!(
-            within(&args(&["beach", "scan"]), Keyspace::DEFAULT, half_open("a", "b")),
+            within(/* has_keyspace */ false, Keyspace::DEFAULT, half_open("a", "b")),
             half_open("a", "b")
         );
 

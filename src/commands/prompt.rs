@@ -24,8 +24,9 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use signal_hook::consts::SIGINT;
 
-use crate::cli::args::{definition, help};
-use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode, range};
+use crate::cli::args::definition;
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, encode, range};
+use crate::commands::args::Args;
 use crate::commands::input;
 use crate::session::{self, Ending, Session};
 use crate::sys::processes::own_executable;
@@ -41,7 +42,7 @@ const KEYS_MAX: usize = 200;
 /// Reads and runs commands until the input ends. Without a store, shows how to begin instead.
 pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
     if args.store.dir_if_given().is_none() {
-        out.usage(help::FIRST_SCREEN);
+        out.usage(super::args::FIRST_SCREEN);
         return Ok(Status::Usage);
     }
 
@@ -90,7 +91,7 @@ fn run_line(
 ) -> CliResult {
     let Some(words) = defaults.interpret(words, out)? else { return Ok(Status::Done) };
     #[cfg(all(feature = "server", unix))]
-    if crate::cli::args::needs_server_program(&words) {
+    if crate::commands::args::needs_server_program(&words) {
         session.close(Ending::Released)?;
         return crate::commands::server_program::run_for_script(&words, script.store.dir()?);
     }

@@ -1,5 +1,6 @@
 //! The arguments of `beach-crash`.
 
+mod help;
 mod program;
 #[cfg(all(feature = "server", unix))]
 mod servers;

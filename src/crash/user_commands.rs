@@ -3,8 +3,8 @@
 use std::io::Cursor;
 use std::process::Command;
 
+use crate::bulk::args::SheetArgs;
 use crate::bulk::{DumpReader, Record};
-use crate::cli::args::SheetArgs;
 use crate::cli::{CliResult, CommandError};
 use crate::crash::args::{ServerArgs, WithServerArgs};
 use crate::crash::tester::server::{ServerCommands, run_with_server};

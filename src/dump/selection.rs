@@ -3,10 +3,10 @@
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
-use crate::cli::args::{OpKind, SelectArgs};
 use crate::cli::range::KeyFilter;
 use crate::cli::{CliResult, CommandError, Common, terminal_table};
 use crate::dump::Dump;
+use crate::dump::args::{OpKind, SelectArgs};
 use crate::dump::keyspace_legend::keyspace_names;
 use crate::foreign::store::journal::{ForeignKind, ForeignState};
 use crate::foreign::store::keyspace_of_family;

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use crate::cli::args::StoreOption;
 use crate::cli::{CliResult, CommandError};
+use crate::dump::args::StoreOption;
 use crate::dump::wildcards;
 use crate::vfs::os::OsVfs;
 

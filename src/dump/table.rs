@@ -17,8 +17,8 @@ mod view;
 use super::Dump;
 use super::hex_dump::HexLayout;
 use super::view::{JsonView, PhysicalView};
-use crate::cli::args::{OpKind, TableArgs, TableVerb};
 use crate::cli::{CliResult, CommandError, Output};
+use crate::dump::args::{OpKind, TableArgs, TableVerb};
 use crate::inspect::table::PartName;
 use view::{Overview, RowView, TableView};
 

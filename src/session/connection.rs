@@ -13,9 +13,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cli::args::StoreArgs;
 use crate::cli::{CliResult, CommandError};
 use crate::server::{OUTCOME_UNKNOWN, RespClient, RespValue, STOPPING, is_timeout};
+use crate::session::StoreArgs;
 
 /// Even a healthy server needs some time to answer, so it gets this long despite a shorter `--wait`.
 const FIRST_ANSWER_MIN: Duration = Duration::from_secs(1);

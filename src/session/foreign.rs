@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::rc::Rc;
 
-use crate::cli::args::command_table::GlobalOption;
+use crate::cli::args::GlobalOption;
 use crate::cli::{
     ByteString, CliResult, Encoding, Output, Status, fields, finding, plural, range, waiting,
 };
@@ -61,7 +61,7 @@ impl<'s> ForeignFiles<'s> {
         }
 
         if out.data.decodes_browser_storage()
-            && self.session.row.uses(GlobalOption::Decode)
+            && self.session.needs.uses(GlobalOption::Decode)
             && let Some(db) = self.read_indexeddb(&store)?
         {
             out.hint("this is a browser's IndexedDB; `scan --records` and `find --records` show its records without indexes and bookkeeping");
@@ -97,12 +97,12 @@ impl<'s> ForeignFiles<'s> {
 
 /// Returns the settings of `--merge-operator`, `--merge-delimiter` and `--trust-comparator`.
 pub(crate) fn read_settings(session: &Session) -> CliResult<ReadSettings> {
-    let Session { options, common, row, .. } = session;
+    let Session { options, common, needs, .. } = session;
     let delimiter = options.merge_delimiter.as_ref();
     let delimiter = delimiter.map(|it| common.decode("--merge-delimiter", it)).transpose()?;
     Ok(ReadSettings {
         merge: MergeSettings { kind: options.merge_operator, delimiter },
-        doubts_comparators: !options.trust_comparator && row.uses(GlobalOption::TrustComparator),
+        doubts_comparators: !options.trust_comparator && needs.uses(GlobalOption::TrustComparator),
         ..ReadSettings::default()
     })
 }

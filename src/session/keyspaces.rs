@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::Session;
-use crate::cli::args::StoreArgs;
-use crate::cli::args::command_table::UnknownKeyspace;
 use crate::cli::{CliResult, CommandError, Output, waiting};
 use crate::foreign::store::{ForeignStore, dialect_of};
 use crate::inspect::inventory::StoreView;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
+use crate::session::{StoreArgs, UnknownKeyspace};
 use crate::vfs::os::OsVfs;
 use crate::{DEFAULT_NAME, Db, Error, Keyspace, Result};
 
@@ -50,7 +49,7 @@ pub(crate) fn check_served_keyspace(
     Ok(())
 }
 
-/// Gives a hint or fails, as the command's row says, if the keyspace of `--in` is not among `names`.
+/// Gives a hint or fails, as the command needs it, if the keyspace of `--in` is not among `names`.
 pub(super) fn check_keyspace_among(
     session: &Session,
     names: impl IntoIterator<Item = String>,
@@ -66,7 +65,7 @@ pub(super) fn check_keyspace_among(
     }
 
     let what = format!("the store has no keyspace {requested}; the nearest name is {nearest}");
-    let is_refused = match session.row.unknown_keyspace {
+    let is_refused = match session.needs.unknown_keyspace {
         UnknownKeyspace::Empty => false,
         UnknownKeyspace::IfNative => session.foreign_engine.is_some(),
         UnknownKeyspace::Refused => true,

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{creation, is_served, report_recovery};
-use crate::cli::args::StoreArgs;
 use crate::cli::{CliResult, CommandError, Common, Output, ProgressBar, signals, waiting};
 use crate::inspect::LOCK;
+use crate::session::StoreArgs;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Durability, Error, Options, SeqNo};
 

@@ -6,11 +6,11 @@ mod listing;
 use std::io;
 
 use super::connection::{self, Connection};
-use crate::cli::args::StoreArgs;
 use crate::cli::{CliResult, CommandError};
 use crate::error::ErrorClass;
 use crate::operation::{BatchEnd, Lookup, PendingBatch};
 use crate::server::{Failure, FailureKind, NAME_SIZE_MAX, QueuedBatch, RespValue};
+use crate::session::StoreArgs;
 use crate::{Attributes, Error, JobReport, SeqNo};
 
 pub(super) use listing::list;

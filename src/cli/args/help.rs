@@ -5,39 +5,13 @@
 
 use clap::{Arg, Command};
 
-use super::groups::{self, OTHER_PROGRAMS};
+use super::{Program, ProgramArgs};
 use crate::cli::Status;
 use crate::cli::output::terminal::width_of;
 
 /// The heading of the global options for other engines' stores. Few users need these options, so
 /// only the long help of a command that reads such stores describes them.
-pub(super) const FOREIGN_HEADING: &str = "Options for RocksDB and Pebble stores";
-
-/// The text that `beach` prints if it gets neither a command nor a store. It fits on a screen of 24
-/// lines, together with the shell's next prompt.
-#[cfg(not(target_family = "wasm"))]
-pub(crate) const FIRST_SCREEN: &str = "\
-An LSM key-value store you can see inside.
-
-Everyday commands (BEACH_DB=DIR can replace --db DIR):
-  beach --db DIR put KEY VALUE   Store a value; the first put creates the store
-  beach --db DIR get KEY         Print a value
-  beach --db DIR del KEY         Delete a key
-  beach --db DIR scan [PREFIX]   List keys and values in key order
-  beach --db DIR                 Open a prompt, or read commands from a pipe
-
-Other programs:
-  beach-walDump DIR              Dump the write-ahead log (WAL)
-  beach-sstDump DIR              Dump the SSTables
-  beach-manifest DIR             Dump the history of flushes and compactions
-  beach-crash run                Kill BeachDB many times, and verify its data
-
-Learn:
-  beach tour                     Build a store, break it, and see what happens
-  beach play                     Watch a practice store in the browser
-
-For all commands and options, run: beach --help
-";
+pub(crate) const FOREIGN_HEADING: &str = "Options for RocksDB and Pebble stores";
 
 /// The examples in each command's help, for all binaries, with one block per command name.
 ///
@@ -50,24 +24,24 @@ const EXAMPLES: &str = include_str!("../examples.txt");
 const SHORT_EXAMPLES_MAX: usize = 2;
 
 /// Adds the layout of `--help`, or of `-h`, to a program and all its commands.
-pub(super) fn with_layout(program: Command, is_long: bool) -> Command {
+pub(crate) fn with_layout(program: Command, traits: &Program, is_long: bool) -> Command {
     let statuses = format!("Exit status:\n{}", Status::table());
     let width = width();
     map_commands(program.after_long_help(statuses), &|command, path| {
-        let template = template(&command, path, is_long, width);
+        let template = template(&command, traits, path, is_long, width);
         let is_program = !path.contains(' ');
         command.help_template(template).mut_args(|option| {
             if option.get_id() == "help" {
                 option.hide_short_help(!is_program)
             } else if is_foreign(&option) && !is_program {
-                hide_if_irrelevant(option, path).hide_short_help(true)
+                hide_if_irrelevant(option, traits, path).hide_short_help(true)
             } else if is_foreign(&option) {
                 option.hide(true)
             } else if option.is_global_set() && !is_program {
                 // A command's template names its global options, so clap must not list them.
                 option.hide(true)
             } else {
-                hide_if_irrelevant(option, path)
+                hide_if_irrelevant(option, traits, path)
             }
         })
     })
@@ -80,22 +54,23 @@ fn is_foreign(option: &Arg) -> bool {
 /// Prepares a program and all its commands for manual pages. A page must be complete on its own, so
 /// it describes the global options that apply. The examples are stored as `before_help`.
 #[cfg(not(target_family = "wasm"))]
-pub(crate) fn for_manual(program: Command) -> Command {
-    map_commands(program, &|command, path| {
+pub(crate) fn for_manual<A: ProgramArgs>() -> Command {
+    let traits = &A::PROGRAM;
+    map_commands(super::definition::<A>(), &|command, path| {
         let command = command.before_help(examples(path).unwrap_or_default());
-        command.mut_args(|option| hide_if_irrelevant(option, path))
+        command.mut_args(|option| hide_if_irrelevant(option, traits, path))
     })
 }
 
-/// Lists the names of the commands of `beach`, group by group.
+/// Lists the names of a program's commands, group by group.
 #[cfg(not(target_family = "wasm"))]
-pub(crate) fn overview() -> String {
-    let program = super::definition::<super::Args>();
-    let line = |(heading, names): &groups::Group| {
+pub(crate) fn overview<A: ProgramArgs>() -> String {
+    let program = super::definition::<A>();
+    let line = |(heading, names): &super::CommandGroup| {
         let names = names.iter().copied().filter(|name| program.find_subcommand(name).is_some());
         hang(&format!("{heading:20}"), 20, &names.collect::<Vec<_>>().join(" "), width())
     };
-    groups::of("beach").iter().map(line).collect::<Vec<_>>().join("\n")
+    (A::PROGRAM.groups)(/* is_long */ true).iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// Changes a program and each of its commands. `change` also gets the path, like `beach put`.
@@ -112,19 +87,21 @@ fn map_commands(mut program: Command, change: &dyn Fn(Command, &str) -> Command)
     visit(program, &name, change)
 }
 
-fn hide_if_irrelevant(option: Arg, path: &str) -> Arg {
-    let is_shown = !option.is_global_set() || groups::is_relevant(option.get_id().as_str(), path);
+fn hide_if_irrelevant(option: Arg, traits: &Program, path: &str) -> Arg {
+    let is_shown = !option.is_global_set() || traits.is_relevant(option.get_id().as_str(), path);
     if is_shown { option } else { option.hide(true) }
 }
 
 /// Returns the help template of a command. Clap does not wrap a template, so examples stay whole.
-fn template(command: &Command, path: &str, is_long: bool, width: usize) -> String {
+fn template(
+    command: &Command,
+    traits: &Program,
+    path: &str,
+    is_long: bool,
+    width: usize,
+) -> String {
     let mut sections = vec!["{about}".to_owned(), "{usage-heading} {usage}".to_owned()];
-    let mut groups = groups::of(path);
-    let hides_campaigns = path == "beach-crash" && !is_long;
-    if hides_campaigns {
-        groups.truncate(1);
-    }
+    let groups = if path.contains(' ') { Vec::new() } else { (traits.groups)(is_long) };
     if groups.is_empty() {
         // Clap leaves an empty section for a command without arguments of its own.
         let is_own = |option: &Arg| !option.is_global_set() && option.get_id() != "help";
@@ -139,13 +116,12 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
                 sections.push(list(command, title, &rows, width));
             }
         }
-        if hides_campaigns {
-            sections.push(
-                "`beach-crash --help` also lists the campaigns that test the engine.".to_owned(),
-            );
+        if !is_long && let Some(note) = traits.short_help_note {
+            sections.push(note.to_owned());
         }
-        if path == "beach" {
-            let rows = OTHER_PROGRAMS.map(|(name, text)| (name, text.to_owned()));
+        if !traits.other_programs.is_empty() {
+            let others = traits.other_programs.iter();
+            let rows: Vec<_> = others.map(|(name, text)| (*name, (*text).to_owned())).collect();
             sections.push(list(command, "Other programs", &rows, width));
         }
         sections.push(heading(command, "Global options") + "\n{options}");
@@ -155,7 +131,7 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
         && command.get_arguments().any(Arg::is_global_set)
     {
         let relevant = command.get_arguments().filter(|option| {
-            option.is_global_set() && groups::is_relevant(option.get_id().as_str(), path)
+            option.is_global_set() && traits.is_relevant(option.get_id().as_str(), path)
         });
         let listed = relevant.filter(|option| !is_foreign(option) && !option.is_hide_set());
         let names: Vec<_> = listed.filter_map(Arg::get_long).collect();

@@ -8,18 +8,18 @@
 use std::ffi::{OsStr, OsString};
 
 use clap::error::ErrorKind;
-use clap::{Arg, ArgMatches, Command, FromArgMatches as _};
+use clap::{Arg, ArgMatches, Command};
 
-use super::{Args, ClapResult, Verb, definition};
+use super::ClapResult;
 
-pub(super) fn has_option_form(word: &OsStr) -> bool {
+pub(crate) fn has_option_form(word: &OsStr) -> bool {
     let word = word.as_encoded_bytes();
     let name = word.strip_prefix(b"--").or(word.strip_prefix(b"-")).unwrap_or_default();
     name.first().is_some_and(u8::is_ascii_alphabetic)
 }
 
 /// Fails if clap has taken a word in the form of an option as a value, without `--` or `=` before it.
-pub(super) fn check(command: &Command, matches: &ArgMatches, words: &[OsString]) -> ClapResult<()> {
+pub(crate) fn check(command: &Command, matches: &ArgMatches, words: &[OsString]) -> ClapResult<()> {
     // The words after `beach wal` belong to the dump program, which checks them itself.
     let takes_any_word =
         |arg: &&Arg| arg.is_allow_hyphen_values_set() && !arg.is_trailing_var_arg_set();
@@ -47,33 +47,8 @@ fn is_marked(arg: &Arg, value: &OsStr, words: &[OsString]) -> bool {
     names.any(|name| words.contains(&[format!("--{name}=").as_ref(), value].into_iter().collect()))
 }
 
-/// Returns the error for `put KEY --json`, where an option has the place of the value. Returns `None`
-/// for any other command line.
-///
-/// A script that stores arbitrary input must not get a help page and status 0 because the value was
-/// `-h`. So when a command line does not parse, each word in the form of an option is tried as the
-/// value.
-pub(super) fn missing_put_value(words: &[OsString]) -> Option<clap::Error> {
-    let is_value = |index: &usize| has_option_form(&words[*index]) && is_put_value(words, *index);
-    let index = (1..words.len()).find(is_value)?;
-    Some(missing_value_error(None, &words[index]))
-}
-
-/// Whether the word at `index` would be the value of `put` if it had no hyphen.
-fn is_put_value(words: &[OsString], index: usize) -> bool {
-    // No real argument can equal this placeholder.
-    let placeholder = OsString::from("\0");
-    let mut tried = words.to_vec();
-    tried[index].clone_from(&placeholder);
-    let Ok(matches) = definition::<Args>().try_get_matches_from(&tried) else { return false };
-    match Args::from_arg_matches(&matches) {
-        Ok(Args { verb: Some(Verb::Put(put)), .. }) => put.value == Some(placeholder),
-        _ => false,
-    }
-}
-
 /// Returns the error for a word in the place of an option's value, or else of the value of `put`.
-fn missing_value_error(option: Option<&str>, word: &OsStr) -> clap::Error {
+pub(crate) fn missing_value_error(option: Option<&str>, word: &OsStr) -> clap::Error {
     let word = word.display();
     let why = format!("has no value: {word} has the form of an option. Is a variable empty?");
     let message = match option {
@@ -83,82 +58,4 @@ fn missing_value_error(option: Option<&str>, word: &OsStr) -> clap::Error {
         ),
     };
     clap::Error::raw(ErrorKind::MissingRequiredArgument, message)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cli::args::parse_beach;
-
-    fn parse(line: &str) -> Result<Args, String> {
-        parse_beach(["beach"].into_iter().chain(line.split(' ')).map(OsString::from))
-            .map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn a_word_in_the_form_of_an_option_is_a_value_only_if_it_is_marked() {
-        for line in [
-            "put lock --if-absent",
-            "-q set lock --if-absent --ttl 10m",
-            "put k --no-sync",
-            "put k --stdin",
-            "put k -x --",
-            "put k --value_file=f",
-            "scan --prefix -x",
-            "scan --from -x --to=-x",
-            "diff a b --prefix -x",
-            "wal --key -x",
-            "put k -q",
-            "put k --help",
-            "put k --db=x",
-            "scan --prefix --json",
-            "scan --from -h",
-            "rewind --to-seq 1 --prefix -q",
-            "put k --ttl=1h",
-            "put k --if-equals=old",
-            "put k v --if-equals --ttl=1h",
-            "del --from --to z",
-            "del --from --no-sync",
-            "del --from -q",
-            "del --prefix --in=users",
-            "del --prefix --keyspace=users",
-            "del --from --cf=users",
-            "del --from --to-key z",
-            "rm --to-key --no-sync",
-            "export --prefix -q",
-            "keys --from --count",
-            "scan --from --db shop",
-            "compact --from --db shop",
-            "del --match --no-sync",
-            "del --match -q",
-            "get k --default --raw",
-            "get k --default --db shop",
-            "dump --prefix --bom",
-            "dump --from -q",
-            "rewind --to-seq 1 --to-key --guess",
-            "rewind --to-seq 1 --from -q",
-            "scan --prefix --values-only",
-            "scan --prefix --count",
-            "compact --from --to=z",
-        ] {
-            assert!(parse(line).expect_err(line).contains("Is a variable empty?"), "{line}");
-        }
-
-        for line in [
-            "put k -- --if-absent",
-            "del --from=--to",
-            "del --prefix=-x",
-            "del --to-key=-x",
-            "put -q -- k -q",
-            "put -5 -6",
-            "get -5 -6 --raw",
-            "put k ---",
-            "scan --from -0",
-            "get k --default -1",
-            "get k --default=--raw",
-            "find k --prefix --values",
-        ] {
-            assert!(parse(line).is_ok(), "{line}");
-        }
-    }
 }

@@ -4,8 +4,18 @@ use std::io::{self, Write};
 
 use super::Output;
 use crate::cli::Status;
-use crate::cli::args::command_table::IfClosed;
 use crate::inspect::Finding;
+
+/// Says what a command does if its standard output is a closed pipe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IfClosed {
+    /// It is a listing, which ends quietly with the status of what it has read so far.
+    Ends,
+    /// It finishes without output, and returns its true status.
+    Finishes,
+    /// It stops with status 141, because its work may be endless or its reader needs every line.
+    Stops,
+}
 
 /// Standard output. For a command that finishes without a reader, a closed pipe discards the rest.
 pub(super) struct Stdout {

@@ -5,11 +5,12 @@ use std::ffi::{OsStr, OsString};
 use std::ops::RangeInclusive;
 
 use super::kv::{self, end_conditional, key_to_write};
-use crate::cli::args::{DelArgs, RangeArgs};
+use crate::cli::args::RangeArgs;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural, range,
-    size, waiting,
+    ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural, range, size,
+    waiting,
 };
+use crate::commands::args::{Args, DelArgs};
 use crate::inspect::inventory::StoreView;
 use crate::inspect::is_one_key;
 use crate::inspect::rewind::only_range_delete;

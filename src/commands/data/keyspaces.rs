@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
+use crate::cli::{CliResult, CommandError, Output, Status, fields};
+use crate::commands::args::Args;
 use crate::operation::Operation;
 use crate::session::executor::{Outcome, with_executor};
 use crate::session::{self, Ending, IfMissing, Opening, Session, Store, foreign};

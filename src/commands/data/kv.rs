@@ -3,10 +3,8 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use crate::cli::args::{ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs};
-use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, encode, fields,
-};
+use crate::cli::{ByteString, CliResult, CommandError, Encoding, Output, Status, encode, fields};
+use crate::commands::args::{Args, ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs};
 use crate::commands::input;
 use crate::inspect::utc;
 use crate::operation::{Operation, Record};

@@ -7,12 +7,10 @@ use std::rc::Rc;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::cli::args::{FindArgs, ScanArgs};
 use crate::cli::output::{BOLD, DIM, PLAIN};
 use crate::cli::terminal_table::{long_place, short_place};
-use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural,
-};
+use crate::cli::{ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural};
+use crate::commands::args::{Args, FindArgs, ScanArgs};
 use crate::commands::inspection::progress::Inspection;
 use crate::foreign::chromium::browser_storage::{self, DecodedJson};
 use crate::foreign::chromium::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};

@@ -4,13 +4,11 @@ mod level;
 
 use super::kv::hint_at_other_families;
 use super::records::RecordView;
-use crate::cli::args::ScanArgs;
 use crate::cli::range::KeyFilter;
-use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, range,
-};
+use crate::cli::{ByteString, CliResult, CommandError, Encoding, Output, Status, fields, range};
 #[cfg(all(feature = "server", unix))]
 use crate::cluster::record::RaftRecord;
+use crate::commands::args::{Args, ScanArgs};
 #[cfg(all(feature = "server", unix))]
 use crate::dump::raft_log;
 use crate::inspect::diff::LeftOut;

@@ -1,8 +1,8 @@
 //! `apply`: runs operations from an NDJSON file in atomic batches.
 
 use crate::bulk::{InputError, Lines, Operation, parse_operation};
-use crate::cli::args::ApplyArgs;
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields, plural};
+use crate::commands::args::ApplyArgs;
 use crate::commands::input::{self, to_command_error};
 use crate::operation::{BatchEnd, Conditions, PendingBatch};
 use crate::session::executor::Executor;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::cli::{Args, CliResult, Output, Status, fields};
+use crate::cli::{CliResult, Output, Status, fields};
+use crate::commands::args::Args;
 use crate::session::Session;
 use crate::text::changes::ChangeLines;
 

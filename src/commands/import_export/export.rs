@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum as _;
 
+use crate::bulk::args::Format;
 use crate::bulk::{DumpStyle, DumpWriter, Record};
-use crate::cli::args::{DumpArgs, Format};
 use crate::cli::range::{self, KeyFilter};
-use crate::cli::{
-    Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields,
-};
+use crate::cli::{CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields};
+use crate::commands::args::{Args, DumpArgs};
 use crate::commands::atomic_file::{AtomicFile, NewPermissions};
 use crate::session::pairs::PairSource;
 use crate::session::{Session, Store};

@@ -9,10 +9,10 @@ use std::io;
 use crate::bulk::{
     DumpReader, InputError, InputRecord, Operation, Record, RepeatFinder, Repeats, check_sizes,
 };
-use crate::cli::args::LoadArgs;
 use crate::cli::{
-    Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields, plural,
+    CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields, plural,
 };
+use crate::commands::args::{Args, LoadArgs};
 use crate::commands::input::{self, RegularFile, to_command_error};
 use crate::operation::{BatchEnd, PendingBatch, stored_name};
 use crate::session::executor::Executor;

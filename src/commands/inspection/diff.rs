@@ -3,11 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::cli::args::DiffArgs;
 use crate::cli::output::{GREEN, RED, YELLOW};
-use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, Status, fields, range, waiting,
-};
+use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields, range, waiting};
+use crate::commands::args::{Args, DiffArgs};
 use crate::commands::inspection::progress::Inspection;
 use crate::foreign::store::settings::ReadSettings;
 use crate::foreign::store::{ForeignStore, dialect_of};

@@ -5,10 +5,8 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::Keyspace;
-use crate::cli::args::DuArgs;
-use crate::cli::{
-    Args, CliResult, CommandError, KeyFields, Output, TextTable, fields, plural, size,
-};
+use crate::cli::{CliResult, CommandError, KeyFields, Output, TextTable, fields, plural, size};
+use crate::commands::args::{Args, DuArgs};
 use crate::commands::inspection::progress::Inspection;
 use crate::foreign::store::ForeignStore;
 use crate::inspect::CLUSTER_LOG;

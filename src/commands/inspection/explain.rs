@@ -5,11 +5,9 @@ mod served;
 
 use std::ffi::OsStr;
 
-use crate::cli::args::{ExplainArgs, ExplainVerb};
 use crate::cli::output::BOLD;
-use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural,
-};
+use crate::cli::{ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural};
+use crate::commands::args::{Args, ExplainArgs, ExplainVerb};
 use crate::inspect::Code;
 use crate::session::{self, Session};
 use crate::shell_command::ShellCommand;

@@ -8,9 +8,9 @@ mod view;
 use serde_json::json;
 
 use crate::Keyspace;
-use crate::cli::args::FindArgs;
 use crate::cli::terminal_table::long_place;
-use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, plural};
+use crate::cli::{ByteString, CliResult, Output, Status, fields, plural};
+use crate::commands::args::{Args, FindArgs};
 use crate::commands::data::records::RecordView;
 use crate::commands::inspection::progress::Inspection;
 use crate::inspect::find::{

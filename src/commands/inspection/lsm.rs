@@ -5,9 +5,9 @@ use textwrap::core::display_width;
 use crate::cli::args::{RangeArgs, ViewArgs};
 use crate::cli::terminal_table::{SstableRow, print_sstables};
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, range,
-    size,
+    ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, range, size,
 };
+use crate::commands::args::Args;
 use crate::commands::inspection::stats::amplification;
 use crate::foreign::store::ForeignStore;
 use crate::inspect::TableMeta;

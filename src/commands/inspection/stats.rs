@@ -6,10 +6,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::lsm;
-use crate::cli::args::StatsArgs;
-use crate::cli::{
-    Args, CliResult, CommandError, Nullable, Output, Status, TextTable, fields, size,
-};
+use crate::cli::{CliResult, CommandError, Nullable, Output, Status, TextTable, fields, size};
+use crate::commands::args::{Args, StatsArgs};
 use crate::foreign::store::ForeignStore;
 use crate::session::{Session, Store, foreign};
 use crate::{Db, Level, LevelStats, Stats};

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::bench::{Bench, CompressionName, Settings, Verification, Workload, WorkloadReport};
-use crate::cli::args::BenchArgs;
 use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::{
-    Args, CliResult, CommandError, Nullable, Output, ShutdownGuard, Status, fields, waiting,
+    CliResult, CommandError, Nullable, Output, ShutdownGuard, Status, fields, waiting,
 };
+use crate::commands::args::{Args, BenchArgs};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::session::Session;

@@ -5,12 +5,12 @@ use std::path::Path;
 use clap::Command;
 use clap_complete::Shell;
 
+use crate::cli::args::definition;
 use crate::cli::args::help::for_manual;
-use crate::cli::args::{ManifestArgs, TableArgs, WalArgs};
-use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, Status, args::definition, fields, plural,
-};
+use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields, plural};
+use crate::commands::args::Args;
 use crate::crash::args::CrashArgs;
+use crate::dump::args::{ManifestArgs, TableArgs, WalArgs};
 
 fn all_programs() -> [Command; 5] {
     [
@@ -84,11 +84,13 @@ fn for_zsh(scripts: &[(String, String)]) -> String {
 
 /// Prints the manual page of `beach` or of one command.
 pub(crate) fn man(command: Option<&str>, out: &mut Output) -> CliResult {
-    let all = for_manual(definition::<Args>());
-    let page = match (command, command.and_then(dump_program)) {
-        (_, Some(program)) => for_manual(program),
-        (None, None) => all,
-        (Some(name), None) => all.find_subcommand(name).cloned().ok_or_else(|| {
+    let all = for_manual::<Args>();
+    let page = match command {
+        None => all,
+        Some("wal") => for_manual::<WalArgs>(),
+        Some("sst") => for_manual::<TableArgs>(),
+        Some("manifest") => for_manual::<ManifestArgs>(),
+        Some(name) => all.find_subcommand(name).cloned().ok_or_else(|| {
             CommandError::Usage(format!("there is no command {name:?}; run: beach --help"))
         })?,
     };
@@ -101,7 +103,13 @@ pub(crate) fn man(command: Option<&str>, out: &mut Output) -> CliResult {
 pub(crate) fn install_manuals(dir: &Path, out: &mut Output) -> CliResult {
     crate::vfs::expect_parent(dir)?;
     std::fs::create_dir_all(dir).map_err(CommandError::file("create", dir))?;
-    let mut left = Vec::from(all_programs().map(for_manual));
+    let mut left = vec![
+        for_manual::<Args>(),
+        for_manual::<WalArgs>(),
+        for_manual::<TableArgs>(),
+        for_manual::<ManifestArgs>(),
+        for_manual::<CrashArgs>(),
+    ];
     let mut count = 0;
     let mut bytes = 0;
     while let Some(page) = left.pop() {

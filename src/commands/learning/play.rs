@@ -7,8 +7,8 @@ mod store;
 
 use std::sync::Arc;
 
-use crate::cli::args::PlayArgs;
 use crate::cli::{CliResult, Output};
+use crate::commands::args::PlayArgs;
 use crate::commands::serving::demo_server;
 use crate::web_ui::page::PageMode;
 use router::Router;

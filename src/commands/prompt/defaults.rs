@@ -4,10 +4,10 @@ use std::collections::HashSet;
 use std::ffi::OsString;
 
 use crate::Keyspace;
-use crate::cli::args::command_table::{Command, GlobalOption};
-use crate::cli::args::ignored::IgnoredOption;
-use crate::cli::args::{self, definition, help};
-use crate::cli::{Args, CliResult, CommandError, Output};
+use crate::cli::args::{GlobalOption, IgnoredOption, definition, help};
+use crate::cli::{CliResult, CommandError, Output};
+use crate::commands::args::Args;
+use crate::commands::command_table::Command;
 
 /// The spellings of the option that selects a keyspace.
 const KEYSPACE_OPTIONS: [&str; 3] = ["--keyspace", "--in", "--cf"];
@@ -62,7 +62,7 @@ impl LineDefaults {
         if words[0] == "help" || words[0] == "?" {
             words = words[1..].iter().map(|word| word.to_ascii_lowercase()).collect();
             if words.first().is_none_or(|it| it == "help" || it == "use" || it == "exit") {
-                out.bytes(format!("{}\n\n{OWN_COMMANDS}\n", help::overview()).as_bytes())?;
+                out.bytes(format!("{}\n\n{OWN_COMMANDS}\n", help::overview::<Args>()).as_bytes())?;
                 out.flush_stdout()?;
                 return Ok(None);
             }
@@ -79,7 +79,7 @@ impl LineDefaults {
     /// Parses a complete command line. A command that works on keys gets the keyspace of `use`,
     /// unless the line names another.
     pub(super) fn parse(&mut self, words: Vec<OsString>) -> Result<Args, clap::Error> {
-        let mut args = args::parse_beach(words)?;
+        let mut args = crate::commands::args::parse_beach(words)?;
         if let Some(name) = &self.keyspace
             && args.store.keyspace.is_none()
             && args

@@ -5,10 +5,10 @@ use std::path::Path;
 use super::check;
 use crate::Error;
 use crate::backup::{self, BackupDir, Doubt};
-use crate::cli::args::BackupArgs;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
+    ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
 };
+use crate::commands::args::{Args, BackupArgs};
 use crate::inspect::{CURRENT, utc};
 use crate::session::Session;
 use crate::shell_command::ShellCommand;

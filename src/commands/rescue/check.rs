@@ -6,9 +6,10 @@ use std::path::Path;
 use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::terminal_table::{print_wrapped, unclosed_notice};
 use crate::cli::{
-    Args, ByteString, CliResult, Output, ProgressBar, Status, TextTable, counted, fields, finding,
+    ByteString, CliResult, Output, ProgressBar, Status, TextTable, counted, fields, finding,
     plural, size,
 };
+use crate::commands::args::Args;
 use crate::inspect::Code;
 use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
 use crate::inspect::coverage::{self, coverage};

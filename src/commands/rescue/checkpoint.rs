@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use crate::cli::{Args, CliResult, Output, Status, fields, plural, size};
+use crate::cli::{CliResult, Output, Status, fields, plural, size};
+use crate::commands::args::Args;
 use crate::session::Session;
 use crate::vfs::os::OsVfs;
 

@@ -5,8 +5,8 @@ mod view;
 
 use std::path::{Path, PathBuf};
 
-use crate::cli::args::RepairArgs;
-use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status};
+use crate::commands::args::{Args, RepairArgs};
 use crate::inspect::inventory::StoreView;
 use crate::inspect::live_files;
 use crate::inspect::repair::{self, CopyTarget, FillOptions, Filled, RepairPlan, UncertainKey};

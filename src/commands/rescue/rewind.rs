@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::cli::args::{ApplyArgs, RangeArgs, RewindArgs};
+use crate::cli::args::RangeArgs;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural,
-    range, signals, waiting,
+    ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, range,
+    signals, waiting,
 };
+use crate::commands::args::{ApplyArgs, Args, RewindArgs};
 use crate::commands::import_export::apply::apply_file;
 use crate::commands::inspection::progress::Inspection;
 use crate::commands::rescue::undo_file::{self, UndoFile, UndoId, UndoWriter};

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
 use super::user::write_secret;
-use crate::cli::args::CertArgs;
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields};
+use crate::commands::args::CertArgs;
 use crate::shell_command::ShellCommand;
 
 /// Creates a private key and a self-signed certificate. Clients must be configured to trust the

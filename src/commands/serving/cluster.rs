@@ -6,9 +6,9 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use crate::cli::args::{ClusterArgs, ClusterVerb, parse_address};
-use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural, size};
+use crate::cli::{CliResult, CommandError, Output, Status, TextTable, fields, plural, size};
 use crate::cluster::{ClusterStatus, MemberHealth, init_cluster, leave, split_address};
+use crate::commands::args::{Args, ClusterArgs, ClusterVerb, parse_address};
 use crate::server::cluster_client::{parse_status, status_from_leader};
 use crate::server::{RespValue, privacy};
 use crate::session::served::ServedStore;

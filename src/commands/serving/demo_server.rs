@@ -18,8 +18,8 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::cli::args::DemoServerArgs;
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, waiting};
+use crate::commands::args::DemoServerArgs;
 use crate::commands::serving::serve::address_in_use_error;
 use crate::server::check_origin;
 use crate::text::json;

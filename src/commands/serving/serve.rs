@@ -7,11 +7,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::cli::args::{LogFormat, ServeArgs, ServeDurability, ServePage, config};
 use crate::cli::exit::is_vacant;
 use crate::cli::server_process::{spawn_signal_handler, stop_on_stdin_eof};
-use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, fields, size};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, size};
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
+use crate::commands::args::{Args, LogFormat, ServeArgs, ServeDurability, ServePage, config};
 use crate::server::{Server, ServerOptions, ServiceManager, TlsFiles, privacy, secret_files};
 use crate::session::{self, IfMissing, Opening, Session};
 use crate::vfs::os::OsVfs;

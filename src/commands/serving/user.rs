@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::{Cursor, ErrorKind, Write};
 use std::path::Path;
 
-use crate::cli::args::UserArgs;
-use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
+use crate::cli::{CliResult, CommandError, Output, Status, fields};
+use crate::commands::args::{Args, UserArgs};
 use crate::commands::atomic_file::{AtomicFile, NewPermissions};
 use crate::commands::input;
 use crate::runtime::Runtime;

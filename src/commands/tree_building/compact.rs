@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use crate::cli::args::{CompressionArgs, RangeArgs};
+use crate::cli::args::RangeArgs;
 use crate::cli::{
-    Args, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, range, size,
+    CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, range, size,
 };
+use crate::commands::args::{Args, CompressionArgs};
 use crate::commands::inspection::lsm;
 use crate::commands::rescue::undo_file;
 use crate::session::{self, Ending, IfMissing, Opening, Session, Writer};

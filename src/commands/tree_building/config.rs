@@ -2,8 +2,9 @@
 
 use strum::VariantArray as _;
 
-use crate::cli::args::compression::zstd_warning;
-use crate::cli::{Args, CliResult, CommandError, Output, Status, fields, size};
+use crate::cli::{CliResult, CommandError, Output, Status, fields, size};
+use crate::commands::args::Args;
+use crate::commands::args::compression::zstd_warning;
 use crate::dump::settings::json_fields;
 use crate::inspect::CLUSTER_LOG;
 use crate::session::{Ending, IfMissing, Opening, Session, Writer};

@@ -1,11 +1,11 @@
 //! `compact --step` and `compact --level`: run one compaction job, and explain it.
 
 use super::compact;
-use crate::cli::args::{RangeArgs, SingleJobArgs};
+use crate::cli::args::RangeArgs;
 use crate::cli::{
-    Args, ByteString, CliResult, Output, ShutdownGuard, Status, TextTable, fields, plural, range,
-    size,
+    ByteString, CliResult, Output, ShutdownGuard, Status, TextTable, fields, plural, range, size,
 };
+use crate::commands::args::{Args, SingleJobArgs};
 use crate::session::{self, Ending, IfMissing, Opening, Session, Writer};
 use crate::{Action, Cause, JobReport, JobTable, KeyInterval, Level, Options};
 

@@ -1,5 +1,6 @@
 //! The arguments of the tests that kill BeachDB's servers.
 
+use crate::cli::args::{Program, ProgramArgs};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -67,4 +68,8 @@ pub(crate) struct MemberArgs {
     /// Join the cluster through the member at this address
     #[arg(long)]
     pub join: Option<String>,
+}
+
+impl ProgramArgs for MemberArgs {
+    const PROGRAM: Program = Program::PLAIN;
 }

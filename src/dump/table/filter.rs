@@ -5,8 +5,8 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::cli::args::OpKind;
 use crate::cli::{CliResult, CommandError};
+use crate::dump::args::OpKind;
 use crate::dump::selection::Selection;
 use crate::foreign::store::keyspace_of_family;
 use crate::foreign::store::parts::{

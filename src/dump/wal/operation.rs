@@ -1,9 +1,9 @@
 //! An operation in a WAL of any engine, as the filter and the views get it.
 
 use super::keyspace_names::KeyspaceNames;
-use crate::cli::args::OpKind;
 #[cfg(all(feature = "server", unix))]
 use crate::cluster::record::RaftEntry;
+use crate::dump::args::OpKind;
 use crate::foreign::store::resolve::{ResolvedItem, ResolvedOp};
 use crate::inspect::Op;
 use crate::inspect::wal::{WalFrame, WalRecord};

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::keyspace_names::KeyspaceNames;
 use super::operation::Operation;
-use crate::cli::args::OpKind;
 use crate::cli::output::DIM;
 use crate::cli::terminal_table::print_wrapped;
 use crate::cli::{ByteString, CliResult, Output, TextTable, fields, plural, size};
+use crate::dump::args::OpKind;
 use crate::inspect::ingests::Ingest;
 use crate::{DEFAULT_NAME, Keyspace};
 

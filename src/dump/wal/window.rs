@@ -5,9 +5,9 @@ use std::path::Path;
 
 use super::reader::read_ingests;
 use crate::SeqNo;
-use crate::cli::args::WalWindow;
 use crate::cli::{CliResult, Output, finding, waiting};
 use crate::dump::Dump;
+use crate::dump::args::WalWindow;
 use crate::inspect::ingests::Ingest;
 use crate::inspect::inventory::StoreView;
 use crate::inspect::wal_history::{PastWal, WalHistory};

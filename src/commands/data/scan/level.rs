@@ -5,8 +5,8 @@
 
 use std::ops::Bound;
 
-use crate::cli::args::ScanArgs;
 use crate::cli::{CliResult, CommandError, Common, range};
+use crate::commands::args::ScanArgs;
 use crate::text::glob;
 use crate::{Cursor, KeyInterval, Keyspace, Snapshot};
 

@@ -2,7 +2,8 @@
 
 use serde::Deserialize;
 
-use crate::cli::{Args, CliResult, Output};
+use crate::cli::{CliResult, Output};
+use crate::commands::args::Args;
 use crate::session::{self, Session};
 use crate::{Trace, TracePlace};
 

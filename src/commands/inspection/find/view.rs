@@ -1,10 +1,10 @@
 //! The terminal view of `find`: one row per version, with rare details on a line below the row.
 
 use super::{PrintContext, details, written};
-use crate::cli::args::FindArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED, Style};
 use crate::cli::terminal_table::{Column, PagedRow, PagedTable, print_wrapped, short_place};
 use crate::cli::{CliResult, Output, plural, size};
+use crate::commands::args::FindArgs;
 use crate::inspect::Period;
 use crate::inspect::find::{FindTotals, Removal, VersionFate};
 use crate::inspect::versions::{DeadReason, KeyVersion};

@@ -11,7 +11,8 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::cli::output::{BOLD, terminal};
-use crate::cli::{Args, CliResult, Nullable, Output, Status, fields, plural, size, waiting};
+use crate::cli::{CliResult, Nullable, Output, Status, fields, plural, size, waiting};
+use crate::commands::args::Args;
 use crate::inspect::utc;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;

@@ -10,10 +10,10 @@ use textwrap::core::display_width;
 
 use super::RepairView;
 use crate::Db;
-use crate::cli::args::RepairArgs;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style, YELLOW};
 use crate::cli::terminal_table::{print_labelled, print_wrapped};
 use crate::cli::{CliResult, Output, finding, plural, size};
+use crate::commands::args::RepairArgs;
 use crate::commands::data::keyspaces;
 use crate::inspect::repair::{
     Filled, Loss, RepairAction, RepairPlan, RepairStep, Repaired, UncertainKey,

@@ -18,9 +18,9 @@ use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::runtime::Runtime;
 
-use crate::cli::args::DemoServerArgs;
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, CommandError, Output, fields, waiting};
+use crate::commands::args::DemoServerArgs;
 use crate::commands::serving::demo_server::{
     self, Body, error_response, event, full, method_not_allowed, run_to_completion, send, stream,
 };

@@ -11,7 +11,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::cli::args::LogFormat;
+use crate::commands::args::LogFormat;
 use crate::text::{encode, json};
 
 /// The most lines that can wait to be written; further ones are dropped.

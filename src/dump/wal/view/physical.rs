@@ -4,9 +4,9 @@ use std::io::Write;
 use std::path::Path;
 
 use super::{Marker, WalView};
-use crate::cli::args::OpKind;
 use crate::cli::output::push_number;
 use crate::cli::{CliResult, Output, plural};
+use crate::dump::args::OpKind;
 use crate::dump::view::PhysicalView;
 use crate::dump::wal::frame::FramePart;
 use crate::dump::wal::keyspace_names::KeyspaceNames;

@@ -1,10 +1,10 @@
 //! The columns of the terminal view.
 
 use super::Marker;
-use crate::cli::args::OpKind;
 use crate::cli::output::{DIM, PLAIN, YELLOW};
 use crate::cli::terminal_table::{Column, Content, PagedTable};
 use crate::cli::{CliResult, Output, plural};
+use crate::dump::args::OpKind;
 use crate::dump::wal::keyspace_names::KeyspaceNames;
 use crate::dump::wal::operation::{Operation, Source};
 use crate::dump::{attributes_text, foreign_value};

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use super::dump_options::{SelectArgs, StoreOption};
-use super::{Common, TimeArgs, ViewArgs};
 use crate::FileNumber;
+use crate::cli::args::{Common, TimeArgs, ViewArgs};
+use crate::dump::args::shared::{SelectArgs, StoreOption};
 
 /// Show a manifest's edits and the resulting LSM tree
 ///

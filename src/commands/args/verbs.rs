@@ -6,13 +6,13 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::RangeArgs;
 use super::data::{
     ApplyArgs, DelArgs, DumpArgs, ExistsArgs, ExpireArgs, GetArgs, IncrArgs, LoadArgs, PutArgs,
     RenameArgs, ScanArgs, TtlArgs,
 };
 use super::dump_programs::ForwardedArgs;
 use crate::SeqNo;
+use crate::cli::args::RangeArgs;
 use crate::text::datetime::{self, GivenTime};
 use crate::text::parse_duration;
 
@@ -315,7 +315,7 @@ pub(crate) struct FindArgs {
     #[arg(long)]
     pub records: bool,
     #[command(flatten)]
-    pub view: super::ViewArgs,
+    pub view: crate::cli::args::ViewArgs,
 }
 
 /// `rewind`.
@@ -520,5 +520,5 @@ pub(crate) struct RepairArgs {
     #[arg(long)]
     pub leave_out_older: bool,
     #[command(flatten)]
-    pub view: super::ViewArgs,
+    pub view: crate::cli::args::ViewArgs,
 }

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::dump_options::{SelectArgs, StoreOption, parse_offset};
-use super::{Common, TimeArgs, ViewArgs};
+use crate::cli::args::{Common, TimeArgs, ViewArgs};
+use crate::dump::args::shared::{SelectArgs, StoreOption, parse_offset};
 
 /// Show the operations in a write-ahead log (WAL), and any corruption
 ///

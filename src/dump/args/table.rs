@@ -3,8 +3,8 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use super::dump_options::{SelectArgs, StoreOption, parse_offset};
-use super::{Common, ViewArgs, parse_keyspace};
+use crate::cli::args::{Common, ViewArgs, parse_keyspace};
+use crate::dump::args::shared::{SelectArgs, StoreOption, parse_offset};
 use crate::inspect::table::PartName;
 
 /// Show an SSTable's footer, properties, Bloom filter, index, blocks and entries

@@ -2,9 +2,12 @@
 
 use strum::VariantArray as _;
 
+use crate::cli::args::GlobalOption;
+use crate::cli::output::IfClosed;
 #[cfg(all(feature = "server", unix))]
-use crate::cli::args::ClusterVerb;
-use crate::cli::args::{Args, Verb};
+use crate::commands::args::ClusterVerb;
+use crate::commands::args::Verb;
+use crate::session::{Needs, Route, UnknownKeyspace};
 
 /// A command, or a mode of a command that differs in its properties. The help lists the commands of
 /// each group in this order.
@@ -63,43 +66,11 @@ pub(crate) enum Access {
     Destroys,
 }
 
-/// How a command reaches its store, in particular if a server has the store open.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Route {
-    /// Its operations run in the server if there is one, and in this process otherwise.
-    Executor,
-    /// It sends a request of its own to the server if there is one.
-    Request,
-    /// It reads keys from the store's files. A cluster member first catches up with its leader.
-    Snapshot,
-    /// It lists the versions in the store's files. A cluster member that cannot catch up only causes a warning.
-    Versions,
-    /// It reads the store's files as they are.
-    Files,
-    /// It runs a dump program, which recognises other engines' files by itself.
-    Program,
-    /// It needs the store's lock, so it fails beside a server.
-    Lock,
-    /// It does not use `--db`.
-    NoStore,
-}
-
 /// Whether a command works on a store of LevelDB, RocksDB or Pebble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Foreign {
     AnyEngine,
     OwnEngine,
-}
-
-/// What a command does if `--in` names no keyspace of the store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UnknownKeyspace {
-    /// The keyspace counts as empty, because a script may read before its first write.
-    Empty,
-    /// It counts as empty only in a BeachDB store, because no script writes to another engine's.
-    IfNative,
-    /// The command fails, because an empty result for a misspelt name would be costly.
-    Refused,
 }
 
 /// The platforms that have a command.
@@ -109,59 +80,17 @@ pub(crate) enum Platform {
     UnixOnly,
 }
 
-/// Says what a command does if its standard output is a closed pipe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum IfClosed {
-    /// It is a listing, which ends quietly with the status of what it has read so far.
-    Ends,
-    /// It finishes without output, and returns its true status.
-    Finishes,
-    /// It stops with status 141, because its work may be endless or its reader needs every line.
-    Stops,
-}
-
-impl IfClosed {
-    /// Decides for a command line of `beach`. Without a command, `beach` runs a script.
-    pub(crate) fn of(args: &Args) -> IfClosed {
-        match (&args.verb, &args.dump_program) {
-            (_, Some(program)) => IfClosed::of_program(&program.path),
-            (Some(verb), None) => Command::of(verb).row().if_closed,
-            (None, None) => IfClosed::Stops,
-        }
-    }
-
-    /// Decides for another program and its command, like `beach-walDump salvage`.
-    pub(crate) fn of_program(path: &str) -> IfClosed {
-        match path.split_once(' ') {
-            None | Some(("beach-crash", "list")) => IfClosed::Ends,
-            Some(("beach-crash", _)) => IfClosed::Stops,
-            Some(_) => IfClosed::Finishes,
-        }
-    }
-}
-
-/// A global option that only some commands use. Its name is the option's id in clap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::VariantArray, strum::IntoStaticStr)]
-#[strum(serialize_all = "snake_case")]
-pub(crate) enum GlobalOption {
-    Db,
-    Keyspace,
-    NoCreate,
-    Wait,
-    AllowStale,
-    OldLogs,
-    MergeOperator,
-    MergeDelimiter,
-    TrustComparator,
-    Enc,
-    Decode,
-    DecodeKeys,
-}
-
 impl Command {
     #[rustfmt::skip]
     pub(crate) const fn row(self) -> Row {
-        use self::{Access::*, Foreign::*, GlobalOption::*, Group::*, IfClosed::*, Platform::*, Route::*, UnknownKeyspace::*};
+        use self::Access::*;
+        use self::Foreign::*;
+        use crate::cli::args::GlobalOption::*;
+        use self::Group::*;
+        use crate::cli::output::IfClosed::*;
+        use self::Platform::*;
+        use crate::session::Route::*;
+        use crate::session::UnknownKeyspace::*;
 
         const CREATES_KEYS: &[GlobalOption] = &[Keyspace, NoCreate, Wait, OldLogs, Enc];
         const CHANGES_KEYS: &[GlobalOption] = &[Keyspace, Wait, OldLogs, Enc];
@@ -327,9 +256,14 @@ impl Row {
         }
     }
 
-    /// Whether the command, in a script, reuses the handle that earlier commands opened.
-    pub(crate) fn shares_store(&self) -> bool {
-        self.route == Route::Executor || self.group == Group::Data
+    pub(crate) fn needs(&self) -> Needs {
+        Needs {
+            route: self.route,
+            unknown_keyspace: self.unknown_keyspace,
+            options: self.options,
+            shares_store: self.route == Route::Executor || self.group == Group::Data,
+            writes_through_server: self.writes_through_server(),
+        }
     }
 
     /// Whether the command changes a store that a server has open.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 
-use super::bulk::{Format, SheetArgs};
-use super::{KeyFilterArgs, RangeArgs};
+use crate::bulk::args::{Format, SheetArgs};
+use crate::cli::args::{KeyFilterArgs, RangeArgs};
 use crate::text::parse_duration;
 
 /// `put`.

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use super::{KeyFilterArgs, parse_keyspace};
+use crate::cli::args::{KeyFilterArgs, parse_keyspace};
 
 /// The `--db DIR` option of a dump program.
 #[derive(Clone, Debug, Default, clap::Args)]

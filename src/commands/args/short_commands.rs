@@ -10,9 +10,11 @@ use std::ffi::OsString;
 use clap::{Args as _, Command, FromArgMatches as _};
 
 use super::{
-    Args, Common, DelArgs, ExistsArgs, ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs,
-    ScanArgs, StoreArgs, TtlArgs, hyphens,
+    Args, DelArgs, ExistsArgs, ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs, ScanArgs,
+    TtlArgs,
 };
+use crate::cli::args::{Common, hyphens};
+use crate::session::StoreArgs;
 
 /// A command that usually finishes within a few milliseconds.
 struct ShortCommand {

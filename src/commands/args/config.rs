@@ -14,8 +14,9 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
+use super::Args;
 use super::spellings::STORE_DIR;
-use super::{Args, ClapResult, definition};
+use crate::cli::args::{ClapResult, definition};
 use crate::text::{self, charset};
 
 /// Appends the options from the configuration file, except those that are already set on the

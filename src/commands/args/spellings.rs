@@ -7,7 +7,8 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, FromArgMatches as _, value_parser};
 
-use super::{Args, ClapResult, Verb, definition};
+use super::{Args, Verb};
+use crate::cli::args::{ClapResult, definition};
 
 /// The id of the argument that names the store in place of `--db`.
 pub(super) const STORE_DIR: &str = "store_dir";

@@ -2,9 +2,9 @@
 
 use std::ffi::OsString;
 
-use super::{
-    Args, ClapResult, Color, Common, ManifestArgs, Parsed, TableArgs, Verb, WalArgs, ignored, parse,
-};
+use super::{Args, Verb};
+use crate::cli::args::{ClapResult, Color, Common};
+use crate::dump::args::DumpProgram;
 
 /// The part of the command line that `beach` passes on to a dump program.
 #[derive(Clone, Debug, clap::Args)]
@@ -12,33 +12,6 @@ pub(crate) struct ForwardedArgs {
     /// The arguments of the dump program
     #[arg(value_name = "ARGUMENT", trailing_var_arg = true, allow_hyphen_values = true)]
     words: Vec<OsString>,
-}
-
-/// A dump program with its parsed arguments.
-#[derive(Clone, Debug)]
-pub(crate) enum DumpProgram {
-    Wal(Box<WalArgs>),
-    Table(Box<TableArgs>),
-    Manifest(Box<ManifestArgs>),
-}
-
-impl DumpProgram {
-    /// Parses the words after `beach NAME`. Returns `None` if NAME is not a dump program.
-    fn parse(name: &str, words: &[OsString]) -> ClapResult<Option<Parsed<DumpProgram>>> {
-        let words = [&[OsString::from(format!("beach {name}"))][..], words].concat();
-        Ok(Some(match name {
-            "wal" => parse(words)?.map(|args| DumpProgram::Wal(Box::new(args))),
-            "sst" => parse(words)?.map(|args| DumpProgram::Table(Box::new(args))),
-            "manifest" => parse(words)?.map(|args| DumpProgram::Manifest(Box::new(args))),
-            _ => return Ok(None),
-        }))
-    }
-}
-
-impl<A> Parsed<A> {
-    fn map<B>(self, convert: impl FnOnce(A) -> B) -> Parsed<B> {
-        Parsed { args: convert(self.args), path: self.path }
-    }
 }
 
 /// Parses the arguments of the dump program, if the command is one. The global options of `beach`
@@ -57,9 +30,9 @@ pub(super) fn parse_forwarded(args: &mut Args) -> ClapResult<()> {
         start -= 1;
     }
     let parsed = DumpProgram::parse(name, &args.words[start..])?;
-    let Some(Parsed { args: mut program, path }) = parsed else { return Ok(()) };
+    let Some(mut program) = parsed else { return Ok(()) };
 
-    let (common, store, select) = match &mut program {
+    let (common, store, select) = match &mut program.args {
         DumpProgram::Wal(it) => (&mut it.common, &mut it.store, &mut it.select),
         DumpProgram::Table(it) => (&mut it.common, &mut it.store, &mut it.select),
         DumpProgram::Manifest(it) => (&mut it.common, &mut it.store, &mut it.select),
@@ -68,8 +41,8 @@ pub(super) fn parse_forwarded(args: &mut Args) -> ClapResult<()> {
     select.keyspace = select.keyspace.take().or(args.store.keyspace.clone());
     args.common = merge(&args.common, common);
     common.clone_from(&args.common);
-    args.ignored.extend(ignored::of_program(&path, &args.common));
-    args.dump_program = Some(Parsed { args: program, path });
+    args.ignored.extend(program.ignored(&args.common));
+    args.dump_program = Some(program);
     Ok(())
 }
 
