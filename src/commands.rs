@@ -49,38 +49,42 @@ use inspection::{diff, du, explain, find, lsm, stats};
 #[cfg(not(target_family = "wasm"))]
 use learning::{bench, manuals, tour};
 use rescue::{backup, check, checkpoint, repair, rewind};
+#[cfg(all(feature = "server", unix))]
+use serving::{cert, cluster, serve, user};
 use tree_building::{compact, config, flush, single_job};
 
-/// Calls the function of a command: [`dispatch`] in `beach`, and `dispatch_to_server` in `beach-server`.
+/// One of the two instances of [`dispatch`].
 type Dispatch = fn(&Args, &Verb, &Session, &mut Output) -> CliResult;
 
 /// Runs `beach` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = words.into_iter().collect();
     #[cfg(all(feature = "server", unix))]
-    if args::needs_server_program(&words) {
+    if args::server_program::names_server_command(&words) {
         let failure = server_program::replace_this_process(&words);
         return cli::finish_command(failure, &mut Output::standard(&cli::Common::default())).into();
     }
-    run_process(args::parse_beach(words), dispatch)
+    run_process(args::parse_beach(words), dispatch::<false>)
 }
 
-/// Runs `beach-server` with these arguments, the program's name first. It accepts every command line
-/// of `beach`.
-#[cfg(feature = "server")]
+/// Runs `beach-server` with these arguments, the program's name first. It serves, unless the arguments have
+/// another command of `beach`.
+#[cfg(all(feature = "server", unix))]
 pub fn run_with_server(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = words.into_iter().collect();
-    #[cfg(unix)]
     if words.get(1).is_some_and(|word| word == crate::crash::args::MEMBER_COMMAND) {
         return crate::crash::lab_commands::cluster::run_member(words);
     }
-    #[cfg(unix)]
-    if args::needs_server_program(&words) {
-        let parsed = args::config::with_config_file(words).and_then(args::parse_beach);
-        return run_process(parsed, dispatch_to_server);
-    }
-    run(words)
+
+    let parsed = args::server_program::with_default_command(words)
+        .and_then(args::config::with_config_file)
+        .and_then(args::parse_beach);
+    run_process(parsed, dispatch::<true>)
 }
+
+/// Windows has no server, so there `beach-server` is only a second `beach`.
+#[cfg(all(feature = "server", not(unix)))]
+pub use run as run_with_server;
 
 fn run_process(parsed: Result<Args, clap::Error>, dispatch: Dispatch) -> ExitCode {
     let work = |args: &Args, out: &mut Output| {
@@ -156,7 +160,13 @@ fn with_served_commands(error: CommandError) -> CommandError {
     CommandError::LockedBy(locked, holder)
 }
 
-fn dispatch(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> CliResult {
+/// Calls the function of a command. `HAS_SERVER` says whether this program is `beach-server`.
+fn dispatch<const HAS_SERVER: bool>(
+    args: &Args,
+    verb: &Verb,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     match verb {
         Verb::Get(options) => kv::get(args, options, session, out),
         Verb::Exists(options) => kv::exists(args, &options.keys, session, out),
@@ -206,9 +216,17 @@ fn dispatch(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> Cl
         #[cfg(not(target_family = "wasm"))]
         Verb::Bench(options) => bench::bench(args, options, session, out),
         #[cfg(all(feature = "server", unix))]
-        Verb::Serve(_) | Verb::Cluster(_) | Verb::Play(_) | Verb::User(_) | Verb::Cert(_) => {
-            unreachable!("`beach-server` runs these commands")
+        Verb::Serve(options) => {
+            in_server::<HAS_SERVER>(|| serve::serve(args, options, session, out))
         }
+        #[cfg(all(feature = "server", unix))]
+        Verb::Cluster(options) => in_server::<HAS_SERVER>(|| cluster::cluster(args, options, out)),
+        #[cfg(all(feature = "server", unix))]
+        Verb::Play(options) => in_server::<HAS_SERVER>(|| learning::play::play(options, out)),
+        #[cfg(all(feature = "server", unix))]
+        Verb::User(options) => in_server::<HAS_SERVER>(|| user::user(args, options, session, out)),
+        #[cfg(all(feature = "server", unix))]
+        Verb::Cert(options) => in_server::<HAS_SERVER>(|| cert::cert(options, out)),
         #[cfg(not(target_family = "wasm"))]
         Verb::Tour { dir, pause } => tour::tour(dir.as_deref(), *pause, session, out),
         #[cfg(not(target_family = "wasm"))]
@@ -222,15 +240,9 @@ fn dispatch(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> Cl
     }
 }
 
-/// Calls the commands that only `beach-server` contains.
+/// Calls a command of the server. Without `HAS_SERVER`, the compiler leaves the call out, and so the linker
+/// leaves the server out of `beach`.
 #[cfg(all(feature = "server", unix))]
-fn dispatch_to_server(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> CliResult {
-    match verb {
-        Verb::Serve(options) => serving::serve::serve(args, options, session, out),
-        Verb::Cluster(options) => serving::cluster::cluster(args, options, out),
-        Verb::Play(options) => learning::play::play(options, out),
-        Verb::User(options) => serving::user::user(args, options, session, out),
-        Verb::Cert(options) => serving::cert::cert(options, out),
-        _ => dispatch(args, verb, session, out),
-    }
+fn in_server<const HAS_SERVER: bool>(command: impl FnOnce() -> CliResult) -> CliResult {
+    if HAS_SERVER { command() } else { unreachable!("the command's row lacks `InServer`") }
 }

@@ -1,4 +1,4 @@
-//! `beach-server`: `beach` together with the server, the cluster and the web UI.
+//! `beach-server`: the server, with the cluster and the web UI. It accepts the commands of `beach` too.
 
 #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
 #[path = "beach/static_nss.rs"]

@@ -39,6 +39,7 @@ cfg_select! {
         pub(crate) mod config;
         mod demo;
         mod server;
+        pub(crate) mod server_program;
 
         pub(crate) use address::parse_address;
         pub(crate) use cluster::{ClusterArgs, ClusterVerb};
@@ -98,21 +99,6 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     args.ignored = ignored::of_command(&args);
     dump_programs::parse_forwarded(&mut args)?;
     Ok(args)
-}
-
-/// Whether a command line names a command that only `beach-server` contains. The rest of the line is
-/// not checked, because it may depend on a configuration file, which can be a pipe that is read once.
-#[cfg(all(feature = "server", unix))]
-pub(crate) fn needs_server_program(words: &[OsString]) -> bool {
-    const COMMANDS: [&str; 5] = ["serve", "cluster", "play", "user", "cert"];
-
-    // A key may have such a name too. The complete definition would make its command much slower.
-    let has_name = words.iter().any(|word| COMMANDS.iter().any(|name| word == name));
-    if !has_name || short_commands::parse(words).is_some() {
-        return false;
-    }
-    let matches = definition::<Args>().ignore_errors(true).try_get_matches_from(words);
-    matches.is_ok_and(|it| it.subcommand_name().is_some_and(|name| COMMANDS.contains(&name)))
 }
 
 /// Parses with the complete definition. If that fails, tries the spellings that clap cannot express.

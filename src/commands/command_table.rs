@@ -1,5 +1,7 @@
 //! The table of the commands of `beach`. Help, routing, warnings and suggestions derive from it.
 
+use std::ffi::OsStr;
+
 use strum::VariantArray as _;
 
 use crate::cli::args::GlobalOption;
@@ -34,7 +36,7 @@ pub(crate) struct Row {
     pub route: Route,
     pub foreign: Foreign,
     pub unknown_keyspace: UnknownKeyspace,
-    pub platform: Platform,
+    pub binary: Binary,
     pub if_closed: IfClosed,
     /// The global options that have an effect, besides `--db` and those that every command has.
     pub options: &'static [GlobalOption],
@@ -73,11 +75,12 @@ pub(crate) enum Foreign {
     OwnEngine,
 }
 
-/// The platforms that have a command.
+/// The programs that contain a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Platform {
-    Portable,
-    UnixOnly,
+pub(crate) enum Binary {
+    InBoth,
+    /// It needs the server, which exists only on Unix. `beach` passes it to `beach-server`.
+    InServer,
 }
 
 impl Command {
@@ -88,7 +91,7 @@ impl Command {
         use crate::cli::args::GlobalOption::*;
         use self::Group::*;
         use crate::cli::output::IfClosed::*;
-        use self::Platform::*;
+        use self::Binary::*;
         use crate::session::Route::*;
         use crate::session::UnknownKeyspace::*;
 
@@ -101,67 +104,67 @@ impl Command {
         const SHOWS_KEYS: &[GlobalOption] = &[Enc, DecodeKeys];
         const DUMPS: &[GlobalOption] = &[Keyspace, Enc, Decode, DecodeKeys];
 
-        let (name, group, access, route, foreign, unknown_keyspace, platform, if_closed, options): (_, _, _, _, _, _, _, _, &[_]) = match self {
-            Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CREATES_KEYS),
-            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Empty,    Portable, Finishes, &[Keyspace, NoCreate, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc, Decode, DecodeKeys]),
-            Self::Del              => ("del",                  Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CHANGES_KEYS),
-            Self::DelDryRun        => ("del --dry-run",        Data,     Reads,    Snapshot, OwnEngine, Empty,    Portable, Ends,     &[Keyspace, Wait, AllowStale, Enc, DecodeKeys]),
-            Self::Scan             => ("scan",                 Data,     Reads,    Snapshot, AnyEngine, IfNative, Portable, Ends,     LISTS),
-            Self::Keys             => ("keys",                 Data,     Reads,    Snapshot, AnyEngine, IfNative, Portable, Ends,     LISTS),
-            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Empty,    Portable, Finishes, &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
-            Self::Ttl              => ("ttl",                  Data,     Reads,    Executor, OwnEngine, Empty,    Portable, Finishes, &[Keyspace, Wait, AllowStale, Enc]),
-            Self::Expire           => ("expire",               Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CHANGES_KEYS),
-            Self::Rename           => ("rename",               Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CHANGES_KEYS),
-            Self::Incr             => ("incr",                 Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, CREATES_KEYS),
-            Self::Keyspaces        => ("keyspaces",            Data,     Reads,    Snapshot, AnyEngine, Empty,    Portable, Ends,     &[Wait, AllowStale]),
-            Self::KeyspacesDrop    => ("keyspaces --drop",     Data,     Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, LOCKS),
-            Self::KeyspacesSetName => ("keyspaces --set-name", Data,     Writes,   Lock,     OwnEngine, Empty,    Portable, Finishes, LOCKS),
-            Self::Load             => ("load",                 Transfer, Destroys, Executor, OwnEngine, Empty,    Portable, Finishes, IMPORTS),
-            Self::LoadSorted       => ("load --sorted",        Transfer, Destroys, Lock,     OwnEngine, Empty,    Portable, Finishes, IMPORTS),
-            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Refused,  Portable, Ends,     &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
-            Self::Apply            => ("apply",                Transfer, Destroys, Executor, OwnEngine, Empty,    Portable, Stops,    IMPORTS),
-            Self::Changes          => ("changes",              Transfer, Reads,    Snapshot, OwnEngine, Empty,    Portable, Ends,     &[Wait, AllowStale]),
-            Self::Stats            => ("stats",                Inspect,  Reads,    Files,    AnyEngine, Empty,    Portable, Ends,     &[]),
-            Self::StatsWatch       => ("stats --watch",        Inspect,  Reads,    Request,  OwnEngine, Empty,    Portable, Ends,     &[]),
-            Self::Lsm              => ("lsm",                  Inspect,  Reads,    Files,    AnyEngine, Refused,  Portable, Ends,     &[Keyspace, Enc, DecodeKeys]),
-            Self::Du               => ("du",                   Inspect,  Reads,    Files,    AnyEngine, Empty,    Portable, Ends,     SHOWS_KEYS),
-            Self::Find             => ("find",                 Inspect,  Reads,    Versions, AnyEngine, Refused,  Portable, Ends,     SEARCHES),
-            Self::Diff             => ("diff",                 Inspect,  Reads,    NoStore,  AnyEngine, Refused,  Portable, Stops,    LISTS),
-            Self::Explain          => ("explain",              Inspect,  Reads,    NoStore,  OwnEngine, Empty,    Portable, Ends,     &[]),
-            Self::ExplainGet       => ("explain get",          Inspect,  Reads,    Request,  OwnEngine, Empty,    Portable, Finishes, &[Keyspace, Wait, Enc]),
-            Self::Wal              => ("wal",                  Inspect,  Reads,    Program,  AnyEngine, Empty,    Portable, Ends,     DUMPS),
-            Self::Sst              => ("sst",                  Inspect,  Reads,    Program,  AnyEngine, Empty,    Portable, Ends,     DUMPS),
-            Self::Manifest         => ("manifest",             Inspect,  Reads,    Program,  AnyEngine, Empty,    Portable, Ends,     DUMPS),
-            Self::Backup           => ("backup",               Maintain, Reads,    Snapshot, OwnEngine, Empty,    Portable, Finishes, &[Wait, AllowStale]),
-            Self::Restore          => ("restore",              Maintain, Creates,  Lock,     OwnEngine, Empty,    Portable, Finishes, &[]),
-            Self::Checkpoint       => ("checkpoint",           Maintain, Reads,    Snapshot, OwnEngine, Empty,    Portable, Finishes, &[Wait, AllowStale]),
-            Self::Rewind           => ("rewind",               Maintain, Reads,    Snapshot, OwnEngine, Refused,  Portable, Stops,    &[Keyspace, Wait, AllowStale, Enc]),
-            Self::RewindApply      => ("rewind --apply",       Maintain, Destroys, Request,  OwnEngine, Refused,  Portable, Finishes, CHANGES_KEYS),
-            Self::Check            => ("check",                Maintain, Reads,    Files,    AnyEngine, Empty,    Portable, Finishes, SHOWS_KEYS),
-            Self::CheckCoverage    => ("check --coverage",     Maintain, Reads,    Files,    OwnEngine, Empty,    Portable, Finishes, SHOWS_KEYS),
-            Self::Repair           => ("repair",               Maintain, Reads,    Files,    OwnEngine, Empty,    Portable, Finishes, &[Wait, Enc, DecodeKeys]),
-            Self::Flush            => ("flush",                Maintain, Writes,   Request,  OwnEngine, Empty,    Portable, Finishes, LOCKS),
-            Self::Compact          => ("compact",              Maintain, Destroys, Request,  OwnEngine, Refused,  Portable, Finishes, CHANGES_KEYS),
-            Self::Config           => ("config",               Maintain, Writes,   Request,  OwnEngine, Empty,    Portable, Finishes, &[NoCreate, Wait]),
-            Self::Serve            => ("serve",                Server,   Writes,   Lock,     OwnEngine, Empty,    UnixOnly, Stops,    &[NoCreate, Wait, OldLogs]),
-            Self::ClusterInit      => ("cluster init",         Server,   Writes,   Lock,     OwnEngine, Empty,    UnixOnly, Finishes, &[NoCreate, Wait, OldLogs]),
-            Self::ClusterStatus    => ("cluster status",       Server,   Reads,    Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
-            Self::ClusterAdd       => ("cluster add",          Server,   Reads,    Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
-            Self::ClusterPromote   => ("cluster promote",      Server,   Writes,   Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
-            Self::ClusterTransfer  => ("cluster transfer",     Server,   Writes,   Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
-            Self::ClusterRemove    => ("cluster remove",       Server,   Destroys, Request,  OwnEngine, Empty,    UnixOnly, Finishes, &[Wait]),
-            Self::ClusterRecover   => ("cluster recover",      Server,   Destroys, Lock,     OwnEngine, Empty,    UnixOnly, Finishes, LOCKS),
-            Self::ClusterDemo      => ("cluster demo",         Server,   Reads,    NoStore,  OwnEngine, Empty,    UnixOnly, Stops,    &[]),
-            Self::User             => ("user",                 Server,   Reads,    NoStore,  OwnEngine, Empty,    UnixOnly, Finishes, &[Enc]),
-            Self::Cert             => ("cert",                 Server,   Reads,    NoStore,  OwnEngine, Empty,    UnixOnly, Finishes, &[]),
-            Self::Tour             => ("tour",                 Learn,    Reads,    NoStore,  OwnEngine, Empty,    Portable, Stops,    &[]),
-            Self::Play             => ("play",                 Learn,    Reads,    NoStore,  OwnEngine, Empty,    UnixOnly, Stops,    &[]),
-            Self::Bench            => ("bench",                Learn,    Creates,  Lock,     OwnEngine, Empty,    Portable, Stops,    &[Wait]),
-            Self::Help             => ("help",                 Learn,    Reads,    NoStore,  OwnEngine, Empty,    Portable, Ends,     &[]),
-            Self::Man              => ("man",                  Learn,    Reads,    NoStore,  OwnEngine, Empty,    Portable, Finishes, &[]),
-            Self::Completions      => ("completions",          Learn,    Reads,    NoStore,  OwnEngine, Empty,    Portable, Ends,     &[]),
+        let (name, group, access, route, foreign, unknown_keyspace, binary, if_closed, options): (_, _, _, _, _, _, _, _, &[_]) = match self {
+            Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Empty,    InBoth,   Finishes, CREATES_KEYS),
+            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Empty,    InBoth,   Finishes, &[Keyspace, NoCreate, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc, Decode, DecodeKeys]),
+            Self::Del              => ("del",                  Data,     Destroys, Executor, OwnEngine, Empty,    InBoth,   Finishes, CHANGES_KEYS),
+            Self::DelDryRun        => ("del --dry-run",        Data,     Reads,    Snapshot, OwnEngine, Empty,    InBoth,   Ends,     &[Keyspace, Wait, AllowStale, Enc, DecodeKeys]),
+            Self::Scan             => ("scan",                 Data,     Reads,    Snapshot, AnyEngine, IfNative, InBoth,   Ends,     LISTS),
+            Self::Keys             => ("keys",                 Data,     Reads,    Snapshot, AnyEngine, IfNative, InBoth,   Ends,     LISTS),
+            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Empty,    InBoth,   Finishes, &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
+            Self::Ttl              => ("ttl",                  Data,     Reads,    Executor, OwnEngine, Empty,    InBoth,   Finishes, &[Keyspace, Wait, AllowStale, Enc]),
+            Self::Expire           => ("expire",               Data,     Destroys, Executor, OwnEngine, Empty,    InBoth,   Finishes, CHANGES_KEYS),
+            Self::Rename           => ("rename",               Data,     Destroys, Executor, OwnEngine, Empty,    InBoth,   Finishes, CHANGES_KEYS),
+            Self::Incr             => ("incr",                 Data,     Destroys, Executor, OwnEngine, Empty,    InBoth,   Finishes, CREATES_KEYS),
+            Self::Keyspaces        => ("keyspaces",            Data,     Reads,    Snapshot, AnyEngine, Empty,    InBoth,   Ends,     &[Wait, AllowStale]),
+            Self::KeyspacesDrop    => ("keyspaces --drop",     Data,     Destroys, Executor, OwnEngine, Empty,    InBoth,   Finishes, LOCKS),
+            Self::KeyspacesSetName => ("keyspaces --set-name", Data,     Writes,   Lock,     OwnEngine, Empty,    InBoth,   Finishes, LOCKS),
+            Self::Load             => ("load",                 Transfer, Destroys, Executor, OwnEngine, Empty,    InBoth,   Finishes, IMPORTS),
+            Self::LoadSorted       => ("load --sorted",        Transfer, Destroys, Lock,     OwnEngine, Empty,    InBoth,   Finishes, IMPORTS),
+            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Refused,  InBoth,   Ends,     &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
+            Self::Apply            => ("apply",                Transfer, Destroys, Executor, OwnEngine, Empty,    InBoth,   Stops,    IMPORTS),
+            Self::Changes          => ("changes",              Transfer, Reads,    Snapshot, OwnEngine, Empty,    InBoth,   Ends,     &[Wait, AllowStale]),
+            Self::Stats            => ("stats",                Inspect,  Reads,    Files,    AnyEngine, Empty,    InBoth,   Ends,     &[]),
+            Self::StatsWatch       => ("stats --watch",        Inspect,  Reads,    Request,  OwnEngine, Empty,    InBoth,   Ends,     &[]),
+            Self::Lsm              => ("lsm",                  Inspect,  Reads,    Files,    AnyEngine, Refused,  InBoth,   Ends,     &[Keyspace, Enc, DecodeKeys]),
+            Self::Du               => ("du",                   Inspect,  Reads,    Files,    AnyEngine, Empty,    InBoth,   Ends,     SHOWS_KEYS),
+            Self::Find             => ("find",                 Inspect,  Reads,    Versions, AnyEngine, Refused,  InBoth,   Ends,     SEARCHES),
+            Self::Diff             => ("diff",                 Inspect,  Reads,    NoStore,  AnyEngine, Refused,  InBoth,   Stops,    LISTS),
+            Self::Explain          => ("explain",              Inspect,  Reads,    NoStore,  OwnEngine, Empty,    InBoth,   Ends,     &[]),
+            Self::ExplainGet       => ("explain get",          Inspect,  Reads,    Request,  OwnEngine, Empty,    InBoth,   Finishes, &[Keyspace, Wait, Enc]),
+            Self::Wal              => ("wal",                  Inspect,  Reads,    Program,  AnyEngine, Empty,    InBoth,   Ends,     DUMPS),
+            Self::Sst              => ("sst",                  Inspect,  Reads,    Program,  AnyEngine, Empty,    InBoth,   Ends,     DUMPS),
+            Self::Manifest         => ("manifest",             Inspect,  Reads,    Program,  AnyEngine, Empty,    InBoth,   Ends,     DUMPS),
+            Self::Backup           => ("backup",               Maintain, Reads,    Snapshot, OwnEngine, Empty,    InBoth,   Finishes, &[Wait, AllowStale]),
+            Self::Restore          => ("restore",              Maintain, Creates,  Lock,     OwnEngine, Empty,    InBoth,   Finishes, &[]),
+            Self::Checkpoint       => ("checkpoint",           Maintain, Reads,    Snapshot, OwnEngine, Empty,    InBoth,   Finishes, &[Wait, AllowStale]),
+            Self::Rewind           => ("rewind",               Maintain, Reads,    Snapshot, OwnEngine, Refused,  InBoth,   Stops,    &[Keyspace, Wait, AllowStale, Enc]),
+            Self::RewindApply      => ("rewind --apply",       Maintain, Destroys, Request,  OwnEngine, Refused,  InBoth,   Finishes, CHANGES_KEYS),
+            Self::Check            => ("check",                Maintain, Reads,    Files,    AnyEngine, Empty,    InBoth,   Finishes, SHOWS_KEYS),
+            Self::CheckCoverage    => ("check --coverage",     Maintain, Reads,    Files,    OwnEngine, Empty,    InBoth,   Finishes, SHOWS_KEYS),
+            Self::Repair           => ("repair",               Maintain, Reads,    Files,    OwnEngine, Empty,    InBoth,   Finishes, &[Wait, Enc, DecodeKeys]),
+            Self::Flush            => ("flush",                Maintain, Writes,   Request,  OwnEngine, Empty,    InBoth,   Finishes, LOCKS),
+            Self::Compact          => ("compact",              Maintain, Destroys, Request,  OwnEngine, Refused,  InBoth,   Finishes, CHANGES_KEYS),
+            Self::Config           => ("config",               Maintain, Writes,   Request,  OwnEngine, Empty,    InBoth,   Finishes, &[NoCreate, Wait]),
+            Self::Serve            => ("serve",                Server,   Writes,   Lock,     OwnEngine, Empty,    InServer, Stops,    &[NoCreate, Wait, OldLogs]),
+            Self::ClusterInit      => ("cluster init",         Server,   Writes,   Lock,     OwnEngine, Empty,    InServer, Finishes, &[NoCreate, Wait, OldLogs]),
+            Self::ClusterStatus    => ("cluster status",       Server,   Reads,    Request,  OwnEngine, Empty,    InServer, Finishes, &[Wait]),
+            Self::ClusterAdd       => ("cluster add",          Server,   Reads,    Request,  OwnEngine, Empty,    InServer, Finishes, &[Wait]),
+            Self::ClusterPromote   => ("cluster promote",      Server,   Writes,   Request,  OwnEngine, Empty,    InServer, Finishes, &[Wait]),
+            Self::ClusterTransfer  => ("cluster transfer",     Server,   Writes,   Request,  OwnEngine, Empty,    InServer, Finishes, &[Wait]),
+            Self::ClusterRemove    => ("cluster remove",       Server,   Destroys, Request,  OwnEngine, Empty,    InServer, Finishes, &[Wait]),
+            Self::ClusterRecover   => ("cluster recover",      Server,   Destroys, Lock,     OwnEngine, Empty,    InServer, Finishes, LOCKS),
+            Self::ClusterDemo      => ("cluster demo",         Server,   Reads,    NoStore,  OwnEngine, Empty,    InServer, Stops,    &[]),
+            Self::User             => ("user",                 Server,   Reads,    NoStore,  OwnEngine, Empty,    InServer, Finishes, &[Enc]),
+            Self::Cert             => ("cert",                 Server,   Reads,    NoStore,  OwnEngine, Empty,    InServer, Finishes, &[]),
+            Self::Tour             => ("tour",                 Learn,    Reads,    NoStore,  OwnEngine, Empty,    InBoth,   Stops,    &[]),
+            Self::Play             => ("play",                 Learn,    Reads,    NoStore,  OwnEngine, Empty,    InServer, Stops,    &[]),
+            Self::Bench            => ("bench",                Learn,    Creates,  Lock,     OwnEngine, Empty,    InBoth,   Stops,    &[Wait]),
+            Self::Help             => ("help",                 Learn,    Reads,    NoStore,  OwnEngine, Empty,    InBoth,   Ends,     &[]),
+            Self::Man              => ("man",                  Learn,    Reads,    NoStore,  OwnEngine, Empty,    InBoth,   Finishes, &[]),
+            Self::Completions      => ("completions",          Learn,    Reads,    NoStore,  OwnEngine, Empty,    InBoth,   Ends,     &[]),
         };
-        Row { name, group, access, route, foreign, unknown_keyspace, platform, if_closed, options }
+        Row { name, group, access, route, foreign, unknown_keyspace, binary, if_closed, options }
     }
 
     /// Returns the command that a parsed command line runs.
@@ -276,6 +279,11 @@ impl Row {
 /// All rows, in the order of the help.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
     Command::VARIANTS.iter().map(|command| command.row())
+}
+
+/// Whether this first word of a command is only in `beach-server`.
+pub(crate) fn needs_server(word: &OsStr) -> bool {
+    rows().any(|row| row.binary == Binary::InServer && word == row.verb())
 }
 
 /// Lists the selected commands for a message, as in `put, del and load without --sorted`.

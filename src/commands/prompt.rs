@@ -91,7 +91,7 @@ fn run_line(
 ) -> CliResult {
     let Some(words) = defaults.interpret(words, out)? else { return Ok(Status::Done) };
     #[cfg(all(feature = "server", unix))]
-    if crate::commands::args::needs_server_program(&words) {
+    if crate::commands::args::server_program::names_server_command(&words) {
         session.close(Ending::Released)?;
         return crate::commands::server_program::run_for_script(&words, script.store.dir()?);
     }
@@ -111,7 +111,7 @@ fn run_line(
     };
 
     let mut out = Output::standard(&args.common);
-    let status = super::run_command(&args, Some(session), super::dispatch, &mut out)?;
+    let status = super::run_command(&args, Some(session), super::dispatch::<false>, &mut out)?;
     let status = out.end_decoding(status)?;
     out.flush_stdout()?;
     Ok(status)

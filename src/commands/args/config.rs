@@ -93,7 +93,7 @@ fn id_in<'o>(matches: &ArgMatches, option: &'o Arg) -> &'o str {
 
 /// Returns the parsed arguments if the command is `serve`. Ignores errors, which the real parse
 /// reports later.
-fn serve_matches(words: &[OsString]) -> Option<ArgMatches> {
+pub(super) fn serve_matches(words: &[OsString]) -> Option<ArgMatches> {
     let lenient = definition::<Args>().ignore_errors(true);
     let (verb, matches) = lenient.try_get_matches_from(words).ok()?.remove_subcommand()?;
     (verb == "serve").then_some(matches)

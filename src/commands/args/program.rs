@@ -11,7 +11,7 @@ use strum::VariantArray as _;
 use super::Args;
 use crate::cli::args::suggestions::{habit_tip, option_tip};
 use crate::cli::args::{CommandGroup, GlobalOption, Program, ProgramArgs};
-use crate::commands::command_table::{self, Access, Group, Platform, Row};
+use crate::commands::command_table::{self, Access, Group, Row};
 use crate::inspect::live_files;
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
@@ -76,7 +76,7 @@ impl ProgramArgs for Args {
         other_programs: OTHER_PROGRAMS,
         uses,
         is_destructive,
-        is_unix_only,
+        is_unix_only: |name| command_table::needs_server(name.as_ref()),
         tip,
         ..Program::PLAIN
     };
@@ -95,10 +95,6 @@ fn groups(_: bool) -> Vec<CommandGroup> {
 fn uses(command: &str, option: GlobalOption) -> bool {
     let is_command = |row: &Row| row.path() == command || row.verb() == command;
     command.is_empty() || command_table::rows().filter(is_command).any(|row| row.uses(option))
-}
-
-fn is_unix_only(name: &str) -> bool {
-    command_table::rows().any(|row| row.verb() == name && row.platform == Platform::UnixOnly)
 }
 
 /// Whether the command or subcommand with this name deletes or overwrites data.
