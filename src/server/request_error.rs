@@ -135,5 +135,8 @@ pub(crate) const OUTCOME_UNKNOWN: &str = "ERR the outcome is unknown";
 /// The error for a request that a stopping server has not run.
 pub(crate) const STOPPING: &str = "TRYAGAIN the server is stopping";
 
+/// The error for a compaction that has not begun, because the server runs only one at a time.
+pub(crate) const COMPACTION_RUNNING: &str = "BUSY another COMPACT is running";
+
 /// Redis's error for a client beyond `maxclients`.
 pub(crate) const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";

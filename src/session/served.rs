@@ -4,12 +4,15 @@
 mod listing;
 
 use std::io;
+use std::time::Duration;
 
 use super::connection::{self, Connection};
-use crate::cli::{CliResult, CommandError};
+use crate::cli::{CliResult, CommandError, waiting};
 use crate::error::ErrorClass;
 use crate::operation::{BatchEnd, Lookup, PendingBatch};
-use crate::server::{Failure, FailureKind, NAME_SIZE_MAX, QueuedBatch, RespValue};
+use crate::server::{
+    COMPACTION_RUNNING, Failure, FailureKind, NAME_SIZE_MAX, QueuedBatch, RespValue,
+};
 use crate::session::StoreArgs;
 use crate::{Attributes, Error, JobReport, SeqNo};
 
@@ -17,6 +20,9 @@ pub(super) use listing::list;
 
 /// The request whose reply contains the store's last sequence number.
 const INFO_STATS: [&[u8]; 2] = [b"INFO", b"stats"];
+
+/// How often a compaction asks again while the server runs another.
+const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A store that a server has open.
 ///
@@ -26,6 +32,8 @@ pub(crate) struct ServedStore {
     /// The keyspace of `--in`.
     keyspace: String,
     is_keyspace_selected: bool,
+    /// The time of `--wait`.
+    wait: Duration,
 }
 
 impl ServedStore {
@@ -36,7 +44,7 @@ impl ServedStore {
 
     pub(super) fn new(connection: Connection, options: &StoreArgs) -> ServedStore {
         let keyspace = options.keyspace_name().to_owned();
-        ServedStore { connection, keyspace, is_keyspace_selected: false }
+        ServedStore { connection, keyspace, is_keyspace_selected: false, wait: options.wait }
     }
 
     /// Selects the keyspace of `--in`, even if it is the default, because database 0 may be another one.
@@ -160,7 +168,20 @@ impl ServedStore {
             let what = "the server stopped before it reported the end of this work, and no data has changed; run: the same command again";
             CommandError::Vacuous(what.to_owned())
         };
-        check_reply(self.connection.call_while_alive(request, stopped)?)
+
+        // Without a server, the command would wait as long for the other compaction's lock.
+        let began = waiting::now();
+        loop {
+            match self.connection.call_while_alive(request, stopped)? {
+                RespValue::Refusal(why) if why == COMPACTION_RUNNING => {}
+                reply => return check_reply(reply),
+            }
+            if began.elapsed() >= self.wait {
+                let what = "the server is running another compaction; run: the same command with a larger --wait SECS";
+                return Err(CommandError::Vacuous(what.to_owned()));
+            }
+            waiting::pause(BUSY_INTERVAL);
+        }
     }
 
     /// Saves settings, which have the form `NAME=VALUE`.
