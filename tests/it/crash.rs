@@ -13,4 +13,4 @@ mod power_loss;
 #[cfg(unix)]
 mod programs;
 #[cfg(unix)]
-mod trial;
+mod shell;

@@ -19,14 +19,13 @@ mod upgrade;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tempfile::TempDir;
-
 use self::store::Contents;
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir};
 
-/// A working directory with the store `shop`, and the contents that this store should have.
+/// The store `shop`, and the contents that it should have.
 struct Shop {
-    home: TempDir,
+    dir: TestDir,
     expected: Contents,
 }
 
@@ -34,23 +33,19 @@ impl Shop {
     /// Returns a directory with a realistic store.
     fn new() -> Shop {
         let mut shop = Shop::empty();
-        shop.expected = Contents::build(&shop.path("shop"));
+        shop.expected = Contents::build(&shop.dir.db());
         shop
     }
 
     /// Returns a directory that has no store yet.
     fn empty() -> Shop {
-        Shop { home: tempfile::tempdir().expect("a directory"), expected: Contents::default() }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.home.path().join(name)
+        Shop { dir: TestDir::with_store_name("shop"), expected: Contents::default() }
     }
 
     /// Returns a command that runs in this directory. As in the manual, `$REPO` is the repository.
     fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(program);
-        command.current_dir(&self.home).env("REPO", env!("CARGO_MANIFEST_DIR"));
+        let mut command = self.dir.command(program);
+        command.env("REPO", env!("CARGO_MANIFEST_DIR"));
         command
     }
 
@@ -62,22 +57,21 @@ impl Shop {
 
     #[track_caller]
     fn run_with_status(&self, lines: &str, status: i32) -> String {
-        let output = self.command("sh").args(["-ec", lines]).output().expect("a shell");
-        let [out, err] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
-        assert_eq!(output.status.code(), Some(status), "{lines}\n{out}{err}");
-        out.trim().to_owned()
+        let ran = RunResult::of(self.command("sh").args(["-ec", lines])).without_signal();
+        assert_eq!(ran.code, status, "{lines}\n{}{}", ran.out, ran.err);
+        ran.out.trim().to_owned()
     }
 
     /// Makes the next round of writes, through the server if one is running.
     #[track_caller]
     fn write_more(&mut self) {
-        store::apply(&self.path("shop"), self.expected.next_round());
+        store::apply(&self.dir.db(), self.expected.next_round());
     }
 
     /// Requires that the store with this name has exactly the expected contents.
     #[track_caller]
     fn assert_holds_all(&self, name: &str) {
-        self.expected.assert_in(&self.path(name));
+        self.expected.assert_in(&self.dir.path(name));
     }
 }
 

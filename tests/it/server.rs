@@ -50,6 +50,13 @@ use std::time::Duration;
 use crate::support::process::{Child, Command};
 use crate::support::skips::{Need, probe, require, skip};
 pub(crate) use crate::support::until;
+use crate::support::{RunResult, bare};
+
+/// Runs `beach` on the store in `dir`.
+#[track_caller]
+fn beach(dir: &Path, words: &[&str]) -> RunResult {
+    RunResult::of_text(bare().arg("--db").arg(dir).args(words))
+}
 
 /// A server in its own process, which is killed when the test ends.
 pub(crate) struct ServerProcess {

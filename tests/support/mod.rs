@@ -1,15 +1,24 @@
 //! Helpers that the unit tests and the integration tests share.
-#![allow(dead_code, reason = "each test program uses a part of them")]
+#![allow(dead_code, unused_imports, reason = "each test program uses a part of them")]
 #![allow(clippy::disallowed_methods, reason = "they use files and processes, but no store")]
 
 pub(crate) mod child;
 pub(crate) mod process;
+mod run_result;
+mod running_process;
 mod skip_log;
 pub(crate) mod skips;
+mod test_dir;
 
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
+
+pub(crate) use run_result::RunResult;
+pub(crate) use running_process::{MINUTE, RunningProcess};
+#[cfg(unix)]
+pub(crate) use test_dir::file_states;
+pub(crate) use test_dir::{BEACH, TestDir, bare, operation};
 
 /// Returns the first argument in the quick tier (`cargo test`), and the second in the full tier (`cargo test-full`).
 pub(crate) const fn by_tier<T: Copy>(quick: T, full: T) -> T {

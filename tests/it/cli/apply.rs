@@ -1,6 +1,6 @@
 //! `apply`: batches, their acknowledgements, and invalid lines.
 
-use super::{TestDir, operation};
+use crate::support::{TestDir, operation};
 
 const COMMIT: &str = "{\"op\":\"commit\"}\n";
 

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use super::disk::with_mounts;
-use super::{RunResult, TestDir};
 use crate::support::process::Command;
 use crate::support::skips::Need;
+use crate::support::{RunResult, TestDir};
 
 /// Runs a shell script, with `s` as its store, until its first failure.
 pub(super) fn shell(place: &TestDir, script: &str) -> RunResult {
@@ -201,7 +201,7 @@ fn every_command_works_with_more_manifests_than_file_descriptors() {
 
     let history = "beach-manifest --history --json; beach-walDump --old --json";
     let unlimited = shell(&place, history).expect(0);
-    shell(&place, &format!("ulimit -n 128; {history}")).expect(0).prints(&unlimited.out);
+    shell(&place, &format!("ulimit -n 128; {history}")).expect(0).prints(&unlimited.bytes);
     assert_every_command_works_with_few_descriptors(&place);
 }
 

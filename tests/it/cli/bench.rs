@@ -4,14 +4,13 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{RunResult, TestDir, bare};
-use crate::support::by_tier;
 use crate::support::process::Command;
+use crate::support::{BEACH, RunResult, RunningProcess, TestDir, bare, by_tier};
 
 /// Runs `beach bench` with these arguments, without a store.
 fn bench(place: &TestDir, words: &[&str]) -> RunResult {
     let mut command = bare();
-    RunResult::of(command.arg("bench").args(words).env("TMPDIR", place.0.path()))
+    RunResult::of(command.arg("bench").args(words).env("TMPDIR", place.root()))
 }
 
 fn workloads(objects: &[Value]) -> Vec<&Value> {
@@ -61,7 +60,7 @@ fn every_workload_runs_and_leaves_nothing() {
         assert!(ran.text().contains(text), "{text} is not in {}", ran.text());
     }
     bench(&place, &[&words[..], &["-q"]].concat()).expect(0).quietly();
-    assert_eq!(entries(place.0.path()), 0);
+    assert_eq!(entries(place.root()), 0);
 }
 
 /// Checks the number of keys found: all of them after a sequential fill, none for `readmissing`,
@@ -104,7 +103,7 @@ fn the_seed_determines_the_contents_of_the_store() {
     let run = |seed: &str| {
         let place = TestDir::new();
         place.run(["bench", "fillrandom", "overwrite", "--num", "500", "--seed", seed]).expect(0);
-        place.run(["scan", "--enc", "hex"]).expect(0).out
+        place.run(["scan", "--enc", "hex"]).expect(0).bytes
     };
     let one = run("1");
     assert!(one == run("1") && one != run("2") && !one.is_empty());
@@ -145,7 +144,7 @@ fn a_run_is_compared_with_an_earlier_one() {
     let words = ["fillseq", "readrandom", "readrandom", "--num", "1000"];
     let first = bench(&place, &[&words[..], &["--json"]].concat()).expect(0);
     let told = first.objects();
-    let file = place.file("before.ndjson", &first.out);
+    let file = place.file("before.ndjson", &first.bytes);
     let file = file.to_str().expect("a path in UTF-8");
 
     let again = [&words[..], &["--compare", file]].concat();
@@ -226,7 +225,7 @@ fn a_usage_error_exits_with_2() {
     ] {
         bench(&place, words).expect(2).prints("").stderr_has(text);
     }
-    assert_eq!(entries(place.0.path()), 0);
+    assert_eq!(entries(place.root()), 0);
 }
 
 /// Sends SIGINT during a run that would take an hour. The exit status reflects the signal, and the
@@ -234,7 +233,7 @@ fn a_usage_error_exits_with_2() {
 #[test]
 fn a_signal_ends_a_run_and_removes_its_store() {
     let place = TestDir::new();
-    let mut command = Command::new(super::BEACH);
+    let mut command = Command::new(BEACH);
     command.args([
         "bench",
         "fillseq",
@@ -245,14 +244,14 @@ fn a_signal_ends_a_run_and_removes_its_store() {
         "3600",
         "--json",
     ]);
-    command.env("TMPDIR", place.0.path());
+    command.env("TMPDIR", place.root());
     command.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped());
     command.stderr(std::process::Stdio::piped());
-    let mut running = super::RunningProcess(command.spawn().expect("the program"));
+    let mut running = RunningProcess(command.spawn().expect("the program"));
     // The setup and the fill are reported together, before the endless workload begins.
     assert!(running.read_line().starts_with("{\"t\":\"setup\""));
     running.signal(rustix::process::Signal::INT);
     let ran = running.wait();
     assert_eq!(ran.code, 130, "{}", ran.err);
-    assert_eq!(entries(place.0.path()), 0);
+    assert_eq!(entries(place.root()), 0);
 }

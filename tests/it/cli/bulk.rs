@@ -3,9 +3,8 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use super::TestDir;
 use super::scan::after_a_wrong_clock;
-use crate::support::by_tier;
+use crate::support::{TestDir, by_tier};
 
 const FORMATS: [&str; 3] = ["ndjson", "tsv", "csv"];
 
@@ -71,7 +70,7 @@ fn real_data_round_trips_exactly_in_every_format() {
         let dumped = dump(&source, format);
         copy.feed(&["load", "-"], &dumped).expect(0);
         assert!(dump(&copy, format) == dumped, "{format}");
-        copy.run(["scan"]).expect(0).prints(&scanned.out);
+        copy.run(["scan"]).expect(0).prints(&scanned.bytes);
     }
 }
 
@@ -88,7 +87,7 @@ fn arbitrary_bytes_round_trip_in_every_format() {
             let copy = TestDir::new();
             let (file, _) = path(&copy, "dump", &dump(&source, format));
             copy.run(told.iter().copied().chain([&file[..]])).expect(0);
-            copy.run(["scan", "--enc", "hex"]).expect(0).prints(&scanned.out);
+            copy.run(["scan", "--enc", "hex"]).expect(0).prints(&scanned.bytes);
         }
     }
     // The dumps agree on the count and the checksum in their end lines.
@@ -348,7 +347,7 @@ fn applying_a_diff_keeps_expiry_times() {
     let copy = TestDir::with(&[("tide", "low")]);
     let (from, to) = (copy.db(), place.db());
     let words = [OsStr::new("diff"), OsStr::new("--as-ops"), from.as_os_str(), to.as_os_str()];
-    copy.feed(&["apply"], &copy.run(words).expect(1).out).expect(0);
+    copy.feed(&["apply"], &copy.run(words).expect(1).bytes).expect(0);
     let pair = &copy.run(["get", "--json", "session"]).expect(0).objects()[0];
     let expires_ms = pair["expires_ms"].as_u64().expect("a deadline");
     assert!(expires_ms.abs_diff(now_ms + 3_600_000) < 60_000, "{pair}");

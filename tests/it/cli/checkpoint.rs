@@ -1,7 +1,7 @@
 //! `checkpoint`: copies a store into a new, independent store while other processes use the
 //! original.
 
-use super::{RunResult, TestDir, bare, file_states};
+use crate::support::{RunResult, TestDir, bare, file_states};
 
 fn copy(place: &TestDir, words: &[&str]) -> RunResult {
     RunResult::of(bare().arg("--db").arg(place.path("copy")).args(words))

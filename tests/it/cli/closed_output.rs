@@ -3,7 +3,8 @@
 use std::fs::{self, File};
 use std::process::Stdio;
 
-use super::{TestDir, help};
+use super::help;
+use crate::support::TestDir;
 use crate::support::process::Command;
 
 /// Each line has the status with a closed pipe, the status with a full disk, and a command line.

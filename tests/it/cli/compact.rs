@@ -9,7 +9,7 @@ use beachdb::{Attributes, Db, Durability, WriteBatch};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{RunResult, TestDir, operation};
+use crate::support::{RunResult, TestDir, operation};
 
 /// An incompressible value of this length, different for every seed.
 fn noise(seed: u64, length: usize) -> String {
@@ -98,7 +98,7 @@ fn dropped_entries_are_counted_and_reads_are_unchanged() {
     assert!(number("bytes") < number("bytes_before") && number("read_bytes") > 0);
     assert_eq!(number("written_bytes"), number("bytes"));
 
-    place.run(["scan"]).expect(0).prints(&before.out);
+    place.run(["scan"]).expect(0).prints(&before.bytes);
     assert_eq!(on_disk(&place), live(&place));
     assert!(on_disk(&place).is_disjoint(&old));
 
@@ -194,7 +194,7 @@ fn a_range_is_compacted_and_nothing_else() {
     let done = summary(place.run(["compact", "--json", "--to", "k000300"]));
     assert_eq!((&done["tables_before"], &done["tables"]), (&3.into(), &2.into()));
     assert_eq!(live(&place).intersection(&old).count(), 1);
-    place.run(["scan"]).expect(0).prints(&before.out);
+    place.run(["scan"]).expect(0).prints(&before.bytes);
     // Keys may use any encoding that `--enc` supports. An invalid key is a usage error.
     place
         .run(["compact", "--enc", "hex", "--from", "0g"])
@@ -293,7 +293,7 @@ fn a_signal_ends_a_compaction_and_leaves_the_tree_intact() {
         // On a busy machine the compaction may finish before the signal arrives; then it is repeated.
         let interrupted = (1..=10).any(|round| {
             put(&place, 0..6000, round, 1024);
-            let (before, pairs) = (live(&place), place.run(["scan"]).expect(0).out);
+            let (before, pairs) = (live(&place), place.run(["scan"]).expect(0).bytes);
 
             let mut running = place.start(&["compact"]);
             // The flush creates one table, and the compaction another.
@@ -343,7 +343,7 @@ fn readers_beside_a_compacting_writer_never_fail() {
                 };
                 let got = place.run(&words).expect(0).quietly();
                 let expected = [256 + 1, 4, keys as usize * (7 + 1 + 256 + 1)];
-                assert_eq!(got.out.len(), expected[(n % 3) as usize], "{words:?}");
+                assert_eq!(got.bytes.len(), expected[(n % 3) as usize], "{words:?}");
             }
         };
 

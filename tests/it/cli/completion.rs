@@ -3,7 +3,8 @@
 use std::io::{Read, Write};
 use std::process::Stdio;
 
-use super::{TestDir, terminal};
+use super::terminal;
+use crate::support::TestDir;
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
 

@@ -1,7 +1,7 @@
 //! The programs in a container: as process 1, and under a memory limit.
 
-use super::TestDir;
 use super::disk::with_mounts;
+use crate::support::TestDir;
 use crate::support::skips::Need;
 
 /// Sends SIGTERM to two commands that run as process 1. `stats` ends inside the signal handler, and

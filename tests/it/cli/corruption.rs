@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use super::{RunResult, TestDir, operation};
+use crate::support::{RunResult, TestDir, operation};
 
 /// Creates a store with one SSTable of many blocks, and returns it with the SSTable's path.
 fn with_table() -> (TestDir, PathBuf) {
@@ -44,7 +44,7 @@ fn a_flipped_bit_in_a_table_fails_only_reads_of_that_block() {
     let name = format!("{}@0x", table.file_name().expect("a name").display());
 
     let broken = place.run(["scan"]).expect(3).stderr_has(&name).stderr_has("/db check\n");
-    assert!(whole.out.starts_with(&broken.out) && broken.out.len() < whole.out.len());
+    assert!(whole.bytes.starts_with(&broken.bytes) && broken.bytes.len() < whole.bytes.len());
     let lines = broken.text().lines().count();
     assert!(lines > 100 && lines < 1900, "{lines}");
 
@@ -64,7 +64,7 @@ fn a_flipped_bit_in_a_table_fails_only_reads_of_that_block() {
     place.run(["dump"]).expect(3).stderr_has(&name);
     // A dump that stops at corruption has no end line, so it is not mistaken for a complete one.
     let cut = place.run(["dump"]);
-    TestDir::new().feed(&["load", "-"], &cut.out).expect(3);
+    TestDir::new().feed(&["load", "-"], &cut.bytes).expect(3);
 
     // JSON output has no summary, which marks it as truncated.
     let json = place.run(["scan", "--json"]).expect(3);

@@ -1,11 +1,10 @@
 //! The work that commands cause, counted in fsyncs, SSTables and bytes rather than in time.
 
 #[cfg(target_os = "linux")]
-use super::RunResult;
-use super::{BEACH, TestDir};
 use crate::support::by_tier;
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
+use crate::support::{BEACH, RunResult, TestDir, operation};
 
 fn bytes(place: &TestDir) -> usize {
     place.file_states().values().map(|(bytes, ..)| bytes.len()).sum()
@@ -154,7 +153,7 @@ fn a_producer_that_pauses_often_does_not_reopen_the_store_each_time() {
     let mut applying = place.start(&["apply", "--ack", "--batch", "1"]);
     let mut apply = |count| {
         for number in 0..count {
-            applying.write(&super::operation(&format!("key{number}"), "v"));
+            applying.write(&operation(&format!("key{number}"), "v"));
             applying.read_line();
             std::thread::sleep(std::time::Duration::from_millis(15));
         }
@@ -263,7 +262,7 @@ fn a_command_reads_the_manifest_history_at_most_three_times() {
     // The WALs of these flushes are retained, so the dump needs their manifests too.
     shell(&place, r#"seq -f 'put %01000g 1' 150 | awk '{ print; print "flush" }' | beach -q"#)
         .expect(0);
-    let size = shell(&place, "beach backup b >&2; cat s/MANIFEST-*").expect(0).out.len();
+    let size = shell(&place, "beach backup b >&2; cat s/MANIFEST-*").expect(0).bytes.len();
 
     let lines = "wal; wal --last 2; wal --old; wal --since 1h; check; find order:00001; repair; \
         rewind --prefix o --to-seq 1; rewind --prefix o --to-seq 2 --with b; \

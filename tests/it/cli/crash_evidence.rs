@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::bad_day::{prepared, shell};
 use super::disk::with_mounts;
-use super::{TestDir, terminal};
+use super::terminal;
+use crate::support::TestDir;
 use crate::support::process::Command;
 use crate::support::skips::Need;
 

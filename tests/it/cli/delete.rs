@@ -1,7 +1,7 @@
 //! `del` deletes only the keys that its author means, and can list them first.
 
-use super::TestDir;
 use crate::inspect::schema::assert_valid;
+use crate::support::TestDir;
 use crate::support::process::Command;
 
 const PAIRS: [(&str, &str); 5] =

@@ -1,8 +1,8 @@
 //! Full disks, for standard output and for the store, and file systems with missing features.
 
-use super::{BEACH, RunResult, TestDir};
 use crate::support::process::Command;
 use crate::support::skips::{Need, probe, require, skip};
+use crate::support::{BEACH, RunResult, TestDir, bare, file_states};
 
 /// With standard output redirected to `/dev/full`, each command fails with a message.
 #[test]
@@ -65,11 +65,7 @@ pub(super) fn with_mounts(place: &TestDir, need: Need, script: &str) -> Option<R
         return None;
     }
     let mut command = Command::new("unshare");
-    command
-        .args(namespace)
-        .args(["sh", "-c", script])
-        .env("BEACH", BEACH)
-        .env("DIR", place.0.path());
+    command.args(namespace).args(["sh", "-c", script]).env("BEACH", BEACH).env("DIR", place.root());
     let ran = RunResult::from(command.output().expect("the shell runs"));
     require(need, ran.code != 77).then_some(ran)
 }
@@ -181,11 +177,11 @@ fn copies_made_by_root_belong_to_the_owner_of_the_store() {
     let path = |name| place.path(name).display().to_string();
     let [copy, restored, repaired] = ["copy", "restored", "repaired"].map(path);
     place.run(["checkpoint", &copy]).expect(0);
-    RunResult::of(super::bare().args(["--db", &restored, "restore", &copy])).expect(0);
+    RunResult::of(bare().args(["--db", &restored, "restore", &copy])).expect(0);
     place.file("db/CURRENT", "");
     place.run(["repair", "-o", &repaired]).expect(0);
     for dir in [copy, restored, repaired] {
-        let files = super::file_states(dir.as_ref()).into_keys();
+        let files = file_states(dir.as_ref()).into_keys();
         for path in files.chain([dir.into()]) {
             let found = path.metadata().expect("it is there");
             assert_eq!((found.uid(), found.gid()), (1234, 5678), "{}", path.display());

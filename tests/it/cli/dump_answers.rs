@@ -80,7 +80,7 @@ fn a_directory_of_foreign_wals_is_dumped_as_its_files_are() {
         ));
         for view in ["", "--pretty", "--json --ops", "--last 1"] {
             let files = shell(&place, &format!("beach-walDump {view} wals/*.log")).expect(0);
-            shell(&place, &format!("beach-walDump {view} wals")).expect(0).prints(&files.out);
+            shell(&place, &format!("beach-walDump {view} wals")).expect(0).prints(&files.bytes);
         }
     }
 }

@@ -3,8 +3,8 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
-use super::{RunResult, TestDir};
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir};
 
 fn shell(place: &TestDir, script: &str) -> RunResult {
     let mut shell = Command::new("sh");
@@ -20,7 +20,7 @@ fn a_file_gets_the_same_bytes_as_standard_output() {
     let place = TestDir::with(&[("city", "Zürich"), ("sum", "=1+1")]);
     place.run(["--in", "users", "put", "ada", "1", "--ttl", "1h"]).expect(0);
     for format in ["ndjson", "tsv", "csv --bom"] {
-        let piped = shell(&place, &format!("beach dump --format {format}")).expect(0).out;
+        let piped = shell(&place, &format!("beach dump --format {format}")).expect(0).bytes;
         shell(&place, &format!("beach dump --format {format} -o out")).expect(0).prints("");
         assert_eq!(fs::read(place.path("out")).expect("a file"), piped, "{format}");
         shell(&place, &format!("beach dump --format {format} -o -")).expect(0).prints(piped);
@@ -62,7 +62,7 @@ fn a_dump_cannot_replace_a_file_of_its_store() {
 #[test]
 fn links_pipes_and_permissions_are_kept() {
     let place = TestDir::with(&[("a", "1")]);
-    let dump = place.run(["dump"]).expect(0).out;
+    let dump = place.run(["dump"]).expect(0).bytes;
     let real = place.file("real", "earlier");
     fs::set_permissions(&real, Permissions::from_mode(0o640)).expect("permissions");
     symlink("real", place.path("link")).expect("a link");

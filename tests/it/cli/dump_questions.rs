@@ -118,7 +118,7 @@ fn the_histogram_names_the_largest_values_and_their_keyspaces() {
     assert!(largest["key"] == "photo" && largest["size"] == 900, "{largest}");
 
     let ran = run(home.path(), "beach-sstDump histogram s");
-    let out = String::from_utf8_lossy(ran.out.as_ref());
+    let out = String::from_utf8_lossy(ran.bytes.as_ref());
     assert!(out.contains("[files] photo") && out.contains("[files] \"p"), "{out}");
     assert!(run(home.path(), "beach-sstDump get s photo").err.contains("--keyspace"));
 }

@@ -4,10 +4,9 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use super::TestDir;
 use super::bad_day::{prepared, shell};
 use crate::engine::history::Dice;
-use crate::support::{by_tier, copy_dir};
+use crate::support::{TestDir, by_tier, copy_dir};
 
 /// Fills `$BEACH_DB` with two retained WALs, two SSTables and a live WAL.
 const USE: &str = "for round in 1 2 3; do

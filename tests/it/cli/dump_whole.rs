@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use super::bad_day::{prepared, shell};
-use super::{RunResult, TestDir};
 use crate::support::process::{Child, Command};
+use crate::support::{RunResult, TestDir};
 
 const FLUSHED_AND_LIVE: &str =
     "beach put apple flushed; beach put --in users ada named; beach flush; beach put plum live";

@@ -14,10 +14,11 @@ use std::time::Instant;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::{MINUTE, TestDir, help, terminal};
+use super::{help, terminal};
 use crate::server::free_port;
 use crate::support::process::{Child, Command, search_path};
 use crate::support::skips::{Need, has};
+use crate::support::{MINUTE, TestDir};
 
 /// Pairs of a substring of a long-running command line and the output that shows that the command
 /// has started. The first match is used.

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::TestDir;
 use crate::engine::history::Dice;
-use crate::support::{by_tier, chosen_seeds};
+use crate::support::{TestDir, by_tier, chosen_seeds};
 
 #[test]
 fn a_folder_is_listed_once_and_without_a_value() {

@@ -1,11 +1,11 @@
 //! Command lines that people type from habit, and the alternative spellings of options.
 
-use super::{RunResult, TestDir, bare};
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, bare};
 
 /// Runs `beach` without `--db`, in the directory that contains the store `db`.
 fn run(place: &TestDir, line: &str) -> RunResult {
-    RunResult::of(bare().current_dir(place.0.path()).args(line.split(' ')))
+    RunResult::of(bare().current_dir(place.root()).args(line.split(' ')))
 }
 
 fn fruit() -> TestDir {
@@ -29,7 +29,7 @@ fn a_new_spelling_prints_the_same_as_the_old_one() {
         ("--db db rewind pear --to-time 1h", "--db db rewind pear --to 1h"),
         ("changes db --after now", "--db db changes --since now"),
     ] {
-        run(&place, new).expect(0).prints(run(&place, old).expect(0).out);
+        run(&place, new).expect(0).prints(run(&place, old).expect(0).bytes);
     }
     for line in ["verify db", "info db", "stats db --watch 0.01 --limit 1"] {
         run(&place, line).expect(0);
@@ -66,7 +66,7 @@ fn every_destination_can_be_given_with_o() {
 fn a_benchmark_does_not_write_to_the_store_in_the_environment() {
     let place = TestDir::new();
     let mut command = bare();
-    command.env("BEACH_DB", place.db()).env("TMPDIR", place.0.path());
+    command.env("BEACH_DB", place.db()).env("TMPDIR", place.root());
     RunResult::of(command.args(["bench", "fillrandom", "--num", "100"])).expect(0);
     assert!(!place.db().exists());
 }
@@ -98,8 +98,8 @@ fn beach_runs_the_dump_programs() {
         ("manifest lsm --db db", "beach-manifest", "lsm db"),
     ] {
         let mut command = Command::new(program);
-        command.current_dir(place.0.path()).args(words.split(' '));
-        run(&place, line).expect(0).prints(RunResult::of(&mut command).expect(0).out);
+        command.current_dir(place.root()).args(words.split(' '));
+        run(&place, line).expect(0).prints(RunResult::of(&mut command).expect(0).bytes);
     }
     run(&place, "wal absent").expect(5);
     run(&place, "wal --no-such db").expect(2);

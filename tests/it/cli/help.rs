@@ -1,7 +1,7 @@
 //! The layout of the help of all five programs, and the command `help`.
 
-use super::{RunResult, TestDir, bare};
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, bare};
 
 /// Returns the output of a command line, which starts with the program's name, at this width.
 pub(crate) fn output(words: &[&str], columns: &str) -> String {
@@ -121,7 +121,7 @@ fn a_command_names_only_the_global_options_that_apply_but_accepts_all() {
 fn a_dump_program_still_reads_a_store_named_help() {
     let place = TestDir::with(&[("tide", "low")]);
     std::fs::rename(place.db(), place.path("help")).expect("renamed");
-    let ran = RunResult::of(Command::new("beach-walDump").arg("help").current_dir(place.0.path()));
+    let ran = RunResult::of(Command::new("beach-walDump").arg("help").current_dir(place.root()));
     assert!(ran.expect(0).text().contains("tide"));
 }
 

@@ -1,7 +1,7 @@
 //! Loads files as people, spreadsheets and other programs save them. Either the right rows are
 //! loaded, or the error names the option that resolves the ambiguity.
 
-use super::{RunResult, TestDir, bare};
+use crate::support::{RunResult, TestDir, bare};
 
 /// Loads the input with these options and returns what the store then holds.
 fn loaded(options: &[&str], input: impl AsRef<[u8]>) -> String {

@@ -1,6 +1,6 @@
 //! Truncated or malformed input is never stored as data, and the reported counts are accurate.
 
-use super::{TestDir, operation};
+use crate::support::{TestDir, operation};
 
 const COMMIT: &str = "{\"op\":\"commit\"}\n";
 

@@ -1,16 +1,17 @@
 //! The `--json` output of every command, checked line by line against its schema.
 
 use std::collections::BTreeSet;
+use std::process::Output;
 
 use serde_json::Value;
 
-use super::{TestDir, operation};
 use crate::inspect::schema::{assert_valid, schemas};
 use crate::support::process::Command;
+use crate::support::{BEACH, RunResult, TestDir, bare, operation};
 
 /// Checks the output against the command's schema.
-fn valid(verb: &str, ran: &super::RunResult) {
-    assert_valid(verb, std::str::from_utf8(&ran.out).expect("UTF-8"));
+fn valid(verb: &str, ran: &RunResult) {
+    assert_valid(verb, std::str::from_utf8(&ran.bytes).expect("UTF-8"));
 }
 
 fn kinds(objects: &[Value]) -> Vec<&str> {
@@ -105,7 +106,7 @@ fn documented() -> BTreeSet<Field> {
 }
 
 /// Validates the output against the command's schema, and returns the fields that it contains.
-fn fields(verb: &str, ran: &super::RunResult) -> BTreeSet<Field> {
+fn fields(verb: &str, ran: &RunResult) -> BTreeSet<Field> {
     valid(verb, ran);
     let mut found = BTreeSet::new();
     for object in ran.objects() {
@@ -203,18 +204,18 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
         let merged = other.run(["compact", "--level", "0", "--json"]).expect(0);
         seen.extend(fields("compact-step", &merged));
     }
-    let tour = super::RunResult::of(super::bare().args(["tour", "--json"])).expect(0);
+    let tour = RunResult::of(bare().args(["tour", "--json"])).expect(0);
     seen.extend(fields("tour", &tour));
 
     let mut bench = ["bench", "fillseq", "stats", "--num", "500", "--json"].to_vec();
-    let first = super::RunResult::of(super::bare().args(&bench)).expect(0);
-    let file = place.file("before", &first.out);
+    let first = RunResult::of(bare().args(&bench)).expect(0);
+    let file = place.file("before", &first.bytes);
     bench.extend(["--compare", file.to_str().expect("a path in UTF-8"), "--memtable", "9k"]);
-    let second = super::RunResult::of(super::bare().args(&bench)).expect(0);
+    let second = RunResult::of(bare().args(&bench)).expect(0);
     seen.extend(fields("bench", &second));
 
     // Run a server, put it under load, and stop it.
-    let mut served = Command::new(super::BEACH);
+    let mut served = Command::new(BEACH);
     served
         .args(["serve", "--json", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--db"])
         .arg(place.path("served"));
@@ -225,12 +226,13 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     let said: serde_json::Value = serde_json::from_str(&line).expect("JSON");
     let address = said["address"].as_str().expect("an address");
     let load = ["bench", "--json", "--ops", "500", "--server", address];
-    let load = super::RunResult::of(super::bare().args(load)).expect(0);
+    let load = RunResult::of(bare().args(load)).expect(0);
     seen.extend(fields("bench-server", &load));
     server.signal(rustix::process::Signal::TERM);
     std::io::Read::read_to_string(&mut output, &mut line).expect("the rest");
-    assert!(server.wait().expect("an end").success());
-    let served = super::RunResult { code: 0, out: line.into_bytes(), err: String::new() };
+    let status = server.wait().expect("an end");
+    assert!(status.success());
+    let served = RunResult::from(Output { status, stdout: line.into_bytes(), stderr: Vec::new() });
     seen.extend(fields("serve", &served));
     let checked = place.run(["serve", "--check-config", "--json"]).expect(0);
     seen.extend(fields("serve", &checked));
@@ -266,9 +268,9 @@ fn bytes_round_trip_as_text_or_base64() {
         (&"/wA=".into(), &"gA==".into())
     );
     let copy = TestDir::new();
-    copy.feed(&["load", "-"], place.run(["dump", "--json"]).expect(0).out).expect(0);
+    copy.feed(&["load", "-"], place.run(["dump", "--json"]).expect(0).bytes).expect(0);
     let scanned = place.run(["scan", "--enc", "hex"]).expect(0);
-    copy.run(["scan", "--enc", "hex"]).expect(0).prints(&scanned.out);
+    copy.run(["scan", "--enc", "hex"]).expect(0).prints(&scanned.bytes);
 }
 
 /// A failed command prints no summary, which marks its output as truncated.

@@ -1,6 +1,6 @@
 //! Keyspaces (`--in`, `keyspaces`) and TTLs (`--ttl`, `ttl`).
 
-use super::TestDir;
+use crate::support::TestDir;
 use crate::support::process::Command;
 
 /// Data put into a keyspace is visible to every command with that keyspace, and to no other.
@@ -76,8 +76,8 @@ fn a_dump_restores_keyspaces_expiry_times_and_tags() {
         let dumped = place.run(["dump", "--format", format]).expect(0);
         for sorted in [&["load", "-"][..], &["load", "--sorted", "-"]] {
             let copy = TestDir::new();
-            copy.feed(sorted, &dumped.out).expect(0).stderr_has("5 records");
-            copy.run(["dump", "--format", format]).expect(0).prints(&dumped.out);
+            copy.feed(sorted, &dumped.bytes).expect(0).stderr_has("5 records");
+            copy.run(["dump", "--format", format]).expect(0).prints(&dumped.bytes);
             let (a, b) = (place.db(), copy.db());
             let (a, b) = (a.to_str().expect("text"), b.to_str().expect("text"));
             place.run(["diff", a, b]).expect(0);
@@ -88,7 +88,7 @@ fn a_dump_restores_keyspaces_expiry_times_and_tags() {
 
         let users = place.run(["--in", "us ers", "dump", "--format", format]).expect(0);
         let copy = TestDir::new();
-        copy.feed(&["--in", "others", "load", "-"], &users.out).expect(0).stderr_has("2 records");
+        copy.feed(&["--in", "others", "load", "-"], &users.bytes).expect(0).stderr_has("2 records");
         copy.run(["keyspaces"]).expect(0).prints("others\n");
     }
 }
@@ -175,7 +175,9 @@ fn a_keyspace_without_a_name_stays_apart() {
         .stderr_has("no keyspace is listed as #9");
     let copy = TestDir::new();
     copy.run(["--in", "secrets", "put", "s", "1"]).expect(0);
-    copy.feed(&["load", "-"], &place.run(["dump"]).expect(0).out).expect(0).stderr_has("2 records");
+    copy.feed(&["load", "-"], &place.run(["dump"]).expect(0).bytes)
+        .expect(0)
+        .stderr_has("2 records");
     copy.run(["keyspaces"]).expect(0).prints("secrets\nlost 2\norders\n");
     copy.run(["--in", "lost 2", "scan"]).expect(0).prints("ada\t1\n");
     copy.run(["--in", "secrets", "scan"]).expect(0).prints("s\t1\n");
@@ -192,7 +194,7 @@ fn stores_are_compared_by_the_names_of_keyspaces() {
     one.run(["keyspaces", "--drop", "gone"]).expect(0);
     one.run(["put", "short", "lived", "--ttl", "0s"]).expect(0);
     one.run(["get", "short"]).expect(1);
-    other.feed(&["load", "-"], &one.run(["dump"]).expect(0).out).expect(0);
+    other.feed(&["load", "-"], &one.run(["dump"]).expect(0).bytes).expect(0);
     let (a, b) = (one.db(), other.db());
     let (a, b) = (a.to_str().expect("text"), b.to_str().expect("text"));
     one.run(["diff", a, b]).expect(0).prints("");
@@ -203,7 +205,7 @@ fn stores_are_compared_by_the_names_of_keyspaces() {
     one.run(["--in", "users", "diff", a, b]).expect(0).prints("");
     one.run(["--in", "fresh", "diff", a, b]).expect(1).prints("+ [fresh] f\t1\n");
     one.run(["--in", "fresh", "diff", b, a]).expect(1).prints("- [fresh] f\t1\n");
-    let operations = one.run(["diff", a, b, "--as-ops"]).expect(1).out;
+    let operations = one.run(["diff", a, b, "--as-ops"]).expect(1).bytes;
     one.feed(&["apply"], &operations).expect(0);
     one.run(["diff", a, b]).expect(0).prints("");
 }
@@ -266,7 +268,7 @@ fn a_prefix_is_compared_in_every_keyspace_unless_one_is_named() {
     diff(&["--in", "usres"]).expect(2).stderr_has("no keyspace usres");
     diff(&["--in", "users"]).expect(1).prints("+ [users] o:9\t2\n");
     for keyspace in ["default", "users"] {
-        one.feed(&["apply"], diff(&["--as-ops", "--in", keyspace]).expect(1).out).expect(0);
+        one.feed(&["apply"], diff(&["--as-ops", "--in", keyspace]).expect(1).bytes).expect(0);
         diff(&["--in", keyspace]).expect(0).prints("");
     }
     one.run(["scan", "--keys-only"]).expect(0).prints("a\no:1\no:3\no;\n");

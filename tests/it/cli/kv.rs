@@ -3,9 +3,9 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt as _;
 
-use super::{BEACH, RunResult, TestDir};
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
+use crate::support::{BEACH, RunResult, TestDir, operation};
 
 /// Every possible byte, then some that are not UTF-8, and finally a line end.
 fn all_bytes() -> Vec<u8> {
@@ -277,7 +277,7 @@ fn no_sync_is_seen_by_the_next_process() {
     place.run(["put", "--no-sync", "b", "2"]).expect(0);
     place.run(["del", "a", "--no-sync"]).expect(0);
     place.feed(&["load", "--no-sync", "-"], "c\t3\n").expect(0);
-    place.feed(&["apply", "--no-sync"], super::operation("d", "4")).expect(0);
+    place.feed(&["apply", "--no-sync"], operation("d", "4")).expect(0);
     place.run(["scan"]).expect(0).prints("b\t2\nc\t3\nd\t4\n").quietly();
 }
 

@@ -6,9 +6,8 @@ use beachdb::sys::processes::{ProcessSignal, signal_process};
 use rustix::process::Signal;
 
 use super::disk::with_mounts;
-use super::{RunningProcess, TestDir, operation};
-use crate::support::by_tier;
 use crate::support::skips::{Need, is_linux};
+use crate::support::{RunningProcess, TestDir, by_tier, operation};
 
 /// Eight writers run in parallel, with one process per put. None is refused, and every pair is
 /// stored.

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{BEACH, RunResult};
 use crate::support::process::Command;
+use crate::support::{BEACH, RunResult};
 
 /// Makes a hard link to `beach`, in a new directory on the file system of the build.
 fn linked_as(name: &str) -> (tempfile::TempDir, PathBuf) {

@@ -1,7 +1,7 @@
 //! No global option is ignored silently.
 
-use super::{RunResult, TestDir, bare};
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, bare, operation};
 
 /// A command line for each command that ends by itself. They run on a store with the key `6b6b`,
 /// which is also valid hexadecimal.
@@ -47,7 +47,7 @@ fn prepared() -> TestDir {
     place.run(["flush"]).expect(0);
     place.run(["put", "6d6d", "5678"]).expect(0);
     place.file("rows.tsv", "7a7a\t7676\n");
-    place.file("ops.ndjson", super::operation("7a7a", "7676"));
+    place.file("ops.ndjson", operation("7a7a", "7676"));
     RunResult::of(bare().arg("--db").arg(place.path("other")).args(["put", "6f", "1"])).expect(0);
     place
 }
@@ -110,7 +110,7 @@ fn an_ignored_option_causes_a_warning_but_keeps_the_result() {
         let (ran, _) = run(&template, &format!("{option} {line}"));
         let name = option.split([' ', '=']).next().expect("a name");
         assert!(!plain.err.contains("has no effect"), "{line}: {}", plain.err);
-        assert_eq!((ran.code, ran.out.len()), (plain.code, plain.out.len()), "{line}");
+        assert_eq!((ran.code, ran.bytes.len()), (plain.code, plain.bytes.len()), "{line}");
         ran.stderr_has(&format!("warning: {name} has no effect"));
     }
 }

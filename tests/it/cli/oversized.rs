@@ -1,7 +1,7 @@
 //! Oversized input gets a short message, within 1.5 GB of address space.
 
-use super::{BEACH, RunResult, TestDir};
 use crate::support::process::Command;
+use crate::support::{BEACH, RunResult, TestDir};
 
 /// Pipes the output of the shell command `input` into `beach`, and checks that it is refused. In
 /// `input`, `repeat COUNT CHARACTER` prints a character many times.

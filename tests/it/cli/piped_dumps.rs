@@ -3,9 +3,9 @@
 use beachdb::{Db, Result};
 
 use super::selection::{objects, run, seqnos, text};
-use super::{RunResult, TestDir};
 use crate::inspect::schema::assert_valid;
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir};
 
 fn key(number: u32) -> String {
     format!("tenant/acme-industries/orders/2026/{number:08}/{}", "document".repeat(9))

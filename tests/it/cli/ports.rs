@@ -6,8 +6,8 @@ use std::process::Stdio;
 
 use rustix::process::Signal;
 
-use super::{BEACH, RunResult, RunningProcess, TestDir, bare};
 use crate::support::process::Command;
+use crate::support::{BEACH, RunResult, RunningProcess, TestDir, bare};
 
 /// Starts three web UIs at once, none of them with an explicit address.
 #[test]
@@ -16,7 +16,7 @@ fn web_uis_avoid_the_ports_of_a_server_and_of_each_other() {
     let mut ports = vec!["7379".to_owned(), "7380".to_owned()];
     let pages = [&["play"][..], &["cluster", "demo"], &["play"]].map(|words| {
         let mut command = Command::new(BEACH);
-        command.args(words).arg("--no-browser").env("TMPDIR", place.0.path());
+        command.args(words).arg("--no-browser").env("TMPDIR", place.root());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut page = RunningProcess(command.spawn().expect("the program"));
         let line = page.read_line();

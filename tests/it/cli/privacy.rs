@@ -4,8 +4,8 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
-use super::{RunResult, TestDir, file_states};
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, file_states};
 
 /// Runs a script in the test's directory, with the usual umask.
 fn script(place: &TestDir, text: &str) -> RunResult {

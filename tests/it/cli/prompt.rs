@@ -7,10 +7,9 @@ use std::sync::mpsc::{self, Receiver};
 
 use rustix::fs::{Mode, OFlags};
 
-use super::{MINUTE, RunningProcess, TestDir};
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
-use crate::support::until;
+use crate::support::{MINUTE, RunningProcess, TestDir, until};
 
 /// The script has quotes, a comment, a value that spans two lines, and a `get` of an absent key.
 /// That `get` does not stop the script, but makes the exit status 1.
@@ -55,9 +54,9 @@ impl Terminal {
         let mut command = Command::new("script");
         command
             .args(["-qfec", "tty > tty; exec beach --db db", "/dev/null"])
-            .env("HOME", place.0.path())
+            .env("HOME", place.root())
             .envs(state.map(|dir| ("XDG_STATE_HOME", dir)));
-        command.env("TERM", "xterm").current_dir(place.0.path());
+        command.env("TERM", "xterm").current_dir(place.root());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut running = RunningProcess(command.spawn().expect("script, of util-linux"));
         let output = running.child().stdout.take().expect("an open output");
@@ -129,7 +128,7 @@ fn a_prompt_completes_remembers_and_survives_an_interrupt() {
     again.wait_for("120\r\n");
 
     // If `XDG_STATE_HOME` is set, the history is kept there.
-    let mut elsewhere = Terminal::open(&place, Some(place.0.path()));
+    let mut elsewhere = Terminal::open(&place, Some(place.root()));
     elsewhere.wait_for("db> ");
     elsewhere.send_keys("exists apple\r");
     elsewhere.wait_for("db> ");

@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::{RunResult, TestDir, bare};
 use crate::inspect::schema::assert_valid;
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, bare, operation};
 
 impl TestDir {
-    fn script(&self, options: &[&str], lines: &str) {
+    fn run_script(&self, options: &[&str], lines: &str) {
         self.feed(options, lines).expect(0);
     }
 
@@ -58,9 +58,9 @@ fn keys_of(report: &RunResult, kind: &str) -> Vec<String> {
 fn an_sstable_that_a_backup_has_intact_is_recovered_exactly() {
     for is_missing in [false, true] {
         let place = TestDir::new();
-        place.script(&["--old-logs", "0"], &format!("{ORDERS}use default\ncompact\n"));
+        place.run_script(&["--old-logs", "0"], &format!("{ORDERS}use default\ncompact\n"));
         place.back_up_elsewhere();
-        place.script(&["--old-logs", "0"], "use orders\ndel b\nput d 4\n");
+        place.run_script(&["--old-logs", "0"], "use orders\ndel b\nput d 4\n");
         let expected = place.run(["dump"]);
         if is_missing {
             fs::remove_file(place.newest("sst")).expect("an SSTable");
@@ -77,9 +77,9 @@ fn an_sstable_that_a_backup_has_intact_is_recovered_exactly() {
 #[test]
 fn a_backup_and_the_retained_wals_together_recover_a_newer_sstable() {
     let place = TestDir::new();
-    place.script(&[], &format!("{ORDERS}use default\ncompact\n"));
+    place.run_script(&[], &format!("{ORDERS}use default\ncompact\n"));
     place.back_up_elsewhere();
-    place.script(&[], "use orders\ndel b\nput c 30\nput d 4\ncompact\n");
+    place.run_script(&[], "use orders\ndel b\nput c 30\nput d 4\ncompact\n");
     let expected = place.run(["dump"]);
     place.overwrite("sst", |_| 8);
     let (report, dump) = place.repair_into("saved", &["--with", "far"]);
@@ -93,9 +93,9 @@ fn a_backup_and_the_retained_wals_together_recover_a_newer_sstable() {
 #[test]
 fn a_value_that_may_have_been_deleted_is_listed_or_left_out() {
     let place = TestDir::new();
-    place.script(&["--old-logs", "0"], &format!("{ORDERS}flush\n"));
+    place.run_script(&["--old-logs", "0"], &format!("{ORDERS}flush\n"));
     place.back_up_elsewhere();
-    place.script(&["--old-logs", "0"], "use orders\ndel b\nuse default\ncompact\n");
+    place.run_script(&["--old-logs", "0"], "use orders\ndel b\nuse default\ncompact\n");
     fs::remove_file(place.newest("sst")).expect("an SSTable");
     let (report, dump) = place.repair_into("saved", &["--with", "far"]);
     assert_eq!(keys_of(&report.expect(6), "older"), ["a", "b", "c", "ada"]);
@@ -109,11 +109,11 @@ fn a_value_that_may_have_been_deleted_is_listed_or_left_out() {
 #[test]
 fn a_lost_wal_record_is_recovered_from_a_later_backup() {
     let place = TestDir::with(&[("gone", "1"), ("kept", "1")]);
-    let batch = super::operation("birch", "2") + r#"{"op":"del","key":"gone"}"#;
+    let batch = operation("birch", "2") + r#"{"op":"del","key":"gone"}"#;
     place.feed(&["apply", "--batch", "0"], batch).expect(0);
-    place.script(&[], "put cedar 3\n");
+    place.run_script(&[], "put cedar 3\n");
     place.back_up_elsewhere();
-    place.script(&[], "put kept 2\ndel cedar\n");
+    place.run_script(&[], "put kept 2\ndel cedar\n");
     let expected = place.run(["dump"]);
     place.overwrite("wal", |bytes| bytes.windows(5).position(|it| it == b"birch").expect("a key"));
     let (report, dump) = place.repair_into("saved", &["--with", "far"]);

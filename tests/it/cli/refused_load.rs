@@ -1,7 +1,7 @@
 //! A refused `load` stores nothing of a regular file, and exactly the earlier records of a pipe.
 
-use super::{RunResult, TestDir};
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir};
 
 /// Several batches and a part of another.
 fn valid_rows() -> String {
@@ -86,7 +86,7 @@ fn a_csv_export_that_met_corruption_ends_with_a_row_that_is_refused() {
     let export = source.run(["dump", "--format", "csv"]).expect(3);
     assert!(export.text().lines().count() > 1000);
     let copy = TestDir::new();
-    let file = copy.file("export.csv", &export.out);
+    let file = copy.file("export.csv", &export.bytes);
     RunResult::of(copy.beach().arg("load").arg(&file)).expect(3).stderr_has("is incomplete");
     RunResult::of(copy.beach().args(["load", "--key", "key"]).arg(&file)).expect(2);
     assert!(!copy.db().exists());

@@ -1,8 +1,8 @@
 //! A command that does not fit on the disk leaves the history as it was.
 
-use super::TestDir;
 use super::disk::with_mounts;
 use crate::support::skips::Need;
+use crate::support::{RunResult, TestDir};
 
 /// Fills a disk of 64 MiB with a store of 12 MiB, and deletes its keys by mistake. `leave MIB` lets a filler
 /// take all other space. A server refuses puts below 16 MiB.
@@ -21,7 +21,7 @@ fi
 undo=$(beach del --prefix a: 2>&1 | tail -n 1)
 "#;
 
-fn run(is_served: bool, script: &str) -> Option<super::RunResult> {
+fn run(is_served: bool, script: &str) -> Option<RunResult> {
     let script = format!("IS_SERVED={is_served}\n{MISTAKE}\n{script}");
     with_mounts(&TestDir::new(), Need::Mount, &script)
 }

@@ -1,7 +1,7 @@
 //! Point-in-time recovery with `rewind`, and the earlier values and write times that `find` shows.
 
-use super::TestDir;
 use crate::inspect::schema::assert_valid;
+use crate::support::TestDir;
 
 fn last_seqno(place: &TestDir) -> String {
     place.run(["put", "--in", "other", "mark", "", "--json"]).objects()[0]["seq"].to_string()
@@ -18,7 +18,7 @@ fn a_dropped_keyspace_comes_back_through_apply() {
         r#"{"op":"put","key":"seat","value":"ada","expires_ms":9999999999999,"tag":7}"#,
     );
     place.feed(&["--in", "users", "apply"], before).expect(0);
-    let (seqno, dump) = (last_seqno(&place), place.run(["dump"]).out);
+    let (seqno, dump) = (last_seqno(&place), place.run(["dump"]).bytes);
     place.run(["keyspaces", "--drop", "users"]).expect(0);
     place.run(["--in", "users", "put", "new", "1"]).expect(0);
     place.run(["flush"]).expect(0);
@@ -27,9 +27,9 @@ fn a_dropped_keyspace_comes_back_through_apply() {
     let ran = place.run(words).expect(0);
     assert_valid("rewind", place.run(words.iter().chain(&["--json"])).expect(0).text());
     assert_eq!(place.file_states(), picture);
-    place.feed(&["apply"], &ran.out).expect(0);
+    place.feed(&["apply"], &ran.bytes).expect(0);
     ran.stderr_has("2 puts, 1 delete");
-    assert_eq!(place.run(["dump"]).out, dump);
+    assert_eq!(place.run(["dump"]).bytes, dump);
     place.run(words).expect(0).prints("");
     place.run(["--in", "users", "rewind", "new", "--to", "1d"]).expect(0).prints("");
     let all = place.run(["--in", "users", "rewind", "seat", "--to", "1d"]).expect(0);

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-use super::TestDir;
 use crate::engine::history::Dice;
 use crate::support::process::Command;
-use crate::support::{by_tier, chosen_seeds};
+use crate::support::{TestDir, by_tier, chosen_seeds};
 
 type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -62,9 +61,9 @@ fn any_pairs_survive_every_export_and_load() {
         {
             let exported = source.run(export.split(' ')).expect(0);
             let copy = TestDir::new();
-            copy.feed(&import.split(' ').collect::<Vec<_>>(), exported.out).expect(0);
+            copy.feed(&import.split(' ').collect::<Vec<_>>(), exported.bytes).expect(0);
             let found = copy.run(["scan", "--enc", "hex"]).expect(0);
-            assert!(found.out == expected.out, "seed {seed}, {export} | {import}");
+            assert!(found.bytes == expected.bytes, "seed {seed}, {export} | {import}");
         }
     }
 }
@@ -86,7 +85,7 @@ fn any_csv_export_survives_editing() {
 
         let copy = TestDir::new();
         copy.feed(&["load"], lines.concat()).expect(0);
-        copy.run(["scan"]).expect(0).prints(store_with(&pairs).run(["scan"]).out);
+        copy.run(["scan"]).expect(0).prints(store_with(&pairs).run(["scan"]).bytes);
     }
 }
 
@@ -101,11 +100,11 @@ fn any_key_without_a_line_break_survives_keys_and_get() {
         // An argument cannot have a NUL byte.
         pairs.retain(|key, _| !key.iter().any(|byte| b"\n\r\0".contains(byte)));
         let place = store_with(&pairs);
-        let listed = place.run(["keys"]).expect(0).out;
+        let listed = place.run(["keys"]).expect(0).bytes;
         let keys = listed.split_inclusive(|byte| *byte == b'\n');
         let keys = keys.map(|line| OsStr::from_bytes(&line[..line.len() - 1]));
         let values = place.run(["get", "--"].map(OsStr::new).into_iter().chain(keys)).expect(0);
-        place.run(["scan", "--values-only"]).expect(0).prints(values.out);
+        place.run(["scan", "--values-only"]).expect(0).prints(values.bytes);
     }
 }
 
@@ -125,6 +124,6 @@ fn any_words_survive_the_quoting_of_bash() {
 
         let place = TestDir::new();
         place.feed(&[], bash.output().expect("bash runs").stdout).expect(0);
-        place.run(["scan"]).expect(0).prints(store_with(&pairs).run(["scan"]).out);
+        place.run(["scan"]).expect(0).prints(store_with(&pairs).run(["scan"]).bytes);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use beachdb::{Db, Durability, WriteBatch};
 
-use super::{RunResult, RunningProcess, TestDir};
+use crate::support::{RunResult, RunningProcess, TestDir, operation};
 
 fn fruit() -> TestDir {
     TestDir::with(&[("apple", "1"), ("apricot", "2"), ("banana", "3"), ("cherry", "4"), ("é", "5")])
@@ -97,7 +97,7 @@ fn a_pair_is_one_line_whatever_is_in_it() {
 #[test]
 fn a_closed_pipe_ends_quietly_with_0() {
     let place = TestDir::new();
-    let lines: String = (0..20_000).map(|n| super::operation(&format!("k{n:06}"), "v")).collect();
+    let lines: String = (0..20_000).map(|n| operation(&format!("k{n:06}"), "v")).collect();
     place.feed(&["apply", "--batch", "0"], lines).expect(0);
     for words in [
         &["scan"][..],

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::{RunResult, TestDir, bare};
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, bare};
 
 /// A put of the key `old` with a tag and an expiry time.
 const TAGGED: &str = r#"{"op":"put","key":"old","value":"1","tag":7,"expires_ms":9999999999999}"#;
@@ -124,7 +124,7 @@ fn scan_prints_only_values() {
 /// Loads the dump that these arguments produce into a new store.
 fn copy_of(dump: &mut Command) -> TestDir {
     let copy = TestDir::new();
-    copy.feed(&["load", "-"], RunResult::of(dump).expect(0).out).expect(0);
+    copy.feed(&["load", "-"], RunResult::of(dump).expect(0).bytes).expect(0);
     copy
 }
 
@@ -188,7 +188,7 @@ fn the_printed_command_undoes_a_range_delete_and_nothing_else() {
             (&["--to", "b"], "all keys before \"b\""),
             (&["--in", "users", "--from", "a"], "in the keyspace users"),
         ] {
-            let dump = || place.run(["dump"]).expect(0).out;
+            let dump = || place.run(["dump"]).expect(0).bytes;
             place.run(["put", "z", "after"]).expect(0);
             let expected = dump();
             place.run(["put", "z", "before"]).expect(0);

@@ -8,9 +8,9 @@ use beachdb::runtime::random::SplitMix64;
 use beachdb::{Db, Durability, Options, Result, WriteBatch};
 use serde_json::Value;
 
-use super::{RunResult, TestDir};
 use crate::inspect::schema::assert_valid;
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, operation};
 
 /// Runs a command line, whose words are separated by single spaces, in a directory.
 pub(super) fn run(dir: &Path, line: &str) -> RunResult {
@@ -92,7 +92,7 @@ impl Range {
 fn a_selection_shows_exactly_its_part_of_the_whole_dump() -> Result<()> {
     let mut rng = SplitMix64::new(1);
     let place = random_store(&mut rng)?;
-    let dir = place.0.path();
+    let dir = place.root();
 
     let mut tombstones = 0;
     for (program, kind) in
@@ -136,7 +136,7 @@ fn a_selection_shows_exactly_its_part_of_the_whole_dump() -> Result<()> {
 fn the_dumps_show_every_version_and_range_delete_that_find_shows() -> Result<()> {
     let mut rng = SplitMix64::new(2);
     let place = random_store(&mut rng)?;
-    let dir = place.0.path();
+    let dir = place.root();
     let mut covered = 0;
     for round in 0..200 {
         if round >= 12 && covered > 0 {
@@ -173,7 +173,7 @@ fn the_dumps_show_every_version_and_range_delete_that_find_shows() -> Result<()>
 #[test]
 fn the_last_operations_are_counted_across_retained_wals() -> Result<()> {
     let place = random_store(&mut SplitMix64::new(3))?;
-    let dir = place.0.path();
+    let dir = place.root();
     for (options, count) in
         [("", 5), ("", 150), (" --op del --in users", 40), (" --op del-range", 999)]
     {
@@ -192,7 +192,7 @@ fn the_statistics_add_up_the_selected_operations() {
     let place =
         TestDir::with(&[("user:1", "ada"), ("user:2", "bob"), ("user:1", "ann"), ("tide", "low")]);
     place.feed(&["--in", "jobs", "apply"], r#"{"op":"del","key":"job/eu/7"}"#).expect(0);
-    let dir = place.0.path();
+    let dir = place.root();
     let rows = |options: &str, by: &str| -> Vec<String> {
         let all = objects(dir, &format!("beach-walDump --stats{options} db"), "stats");
         let row = |it: &Value| {
@@ -213,7 +213,7 @@ fn a_narrow_range_of_an_sstable_reads_few_blocks_and_says_so() {
     let place = TestDir::new();
     let lines: String = (0..20_000).map(|number| format!("order:{number:05}\tpaid\n")).collect();
     place.feed(&["load", "--sorted"], lines).expect(0);
-    let dir = place.0.path();
+    let dir = place.root();
     let summary = &objects(dir, "beach-sstDump --prefix order:1234 db", "summary")[0];
     assert!(summary["blocks"].as_u64() <= Some(2) && summary["shown"] == 10, "{summary}");
     assert!(summary["unchecked_bytes"].as_u64() > Some(50_000), "{summary}");
@@ -237,14 +237,14 @@ fn a_manifest_shows_the_edits_that_touched_a_range() -> Result<()> {
     db.compact("a".."b")?;
     db.close()?;
     let causes = |options: &str| -> Vec<String> {
-        let edits = objects(place.0.path(), &format!("beach-manifest {options} db"), "edit");
+        let edits = objects(place.root(), &format!("beach-manifest {options} db"), "edit");
         edits.iter().map(|edit| text(edit, "reason").to_owned()).collect()
     };
     assert_eq!(causes("--prefix ap"), ["flush", "flush", "compaction"]);
     assert_eq!(causes("--from m"), ["flush"]);
     assert_eq!(causes("--prefix ap --limit 1"), ["flush"]);
     assert_eq!(causes("--prefix zebra"), [""; 0]);
-    run(place.0.path(), "beach --db db --in users manifest").stderr_has("no keyspace named users");
+    run(place.root(), "beach --db db --in users manifest").stderr_has("no keyspace named users");
     Ok(())
 }
 
@@ -282,7 +282,7 @@ fn an_ingest_is_a_row_and_no_gap_in_the_history() {
     let place = TestDir::with(&[("wanted", "1")]);
     place.feed(&["load", "--sorted"], "wanted\t2\nzebra\t2\n").expect(0);
     place.run(["put", "other", "3"]).expect(0);
-    let dir = place.0.path();
+    let dir = place.root();
     let ran = run(dir, "beach-walDump --old --ops --json db").expect(0).quietly();
     assert_valid("wal", ran.text());
     let rows: Vec<_> =
@@ -296,7 +296,7 @@ fn an_ingest_is_a_row_and_no_gap_in_the_history() {
 #[test]
 fn a_time_window_shows_the_writes_whose_time_was_lost_to_corruption() {
     let place = TestDir::new();
-    let lines = ["first", "broken", "survivor"].map(|key| super::operation(key, "v")).concat();
+    let lines = ["first", "broken", "survivor"].map(|key| operation(key, "v")).concat();
     place.feed(&["apply", "--no-sync", "--batch", "1"], lines).expect(0);
     place.run(["put", "last", "v"]).expect(0);
     let path = place.db().join("000001.wal");
@@ -304,14 +304,14 @@ fn a_time_window_shows_the_writes_whose_time_was_lost_to_corruption() {
     let at = bytes.windows(6).position(|it| it == b"broken").expect("the key");
     bytes[at..at + 2].fill(b'X');
     fs::write(path, bytes).expect("the WAL");
-    let ran = run(place.0.path(), "beach-walDump --since 1h db").expect(3);
+    let ran = run(place.root(), "beach-walDump --since 1h db").expect(3);
     assert!(ran.text().contains("survivor"), "{}", ran.text());
 }
 
 #[test]
 fn following_ends_at_the_limit() {
     let place = TestDir::with(&[("a", "1"), ("b", "2"), ("c", "3")]);
-    let ops = objects(place.0.path(), "beach-walDump --follow --limit 2 db", "op");
+    let ops = objects(place.root(), "beach-walDump --follow --limit 2 db", "op");
     assert_eq!(seqnos(&ops), [1, 2]);
 }
 

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use rustix::process::Signal;
 
-use super::{RunResult, RunningProcess, TestDir};
 use crate::server::until;
 use crate::support::process::Command;
+use crate::support::{RunResult, RunningProcess, TestDir};
 
 /// Returns the command `beach-crash run`. Its temporary directory is `tmp` beside the test's store,
 /// and `BEACH_DB` names that store.

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use super::{RunResult, TestDir, bare};
-use crate::support::by_tier;
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, bare, by_tier};
 
 const TINY: [&str; 4] = ["config", "memtable=4K", "table-size=8K", "strategy=leveled"];
 

@@ -4,10 +4,10 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 
-use super::{RunResult, TestDir, bare};
 use crate::engine::history::Dice;
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
+use crate::support::{RunResult, TestDir, bare};
 
 /// The parts of the names. One of them tries to create a file if it escapes from its quotes.
 const PARTS: [&[u8]; 30] = [

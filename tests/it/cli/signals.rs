@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::{BEACH, RunResult, RunningProcess, TestDir, operation};
 use crate::support::process::Command;
+use crate::support::{BEACH, RunResult, RunningProcess, TestDir, operation};
 
 /// Each signal, with the exit status that a shell reports for it.
 const ALL: [(Signal, i32); 3] = [(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)];
@@ -56,7 +56,7 @@ fn a_signal_ends_a_blocked_command() {
         let held = place.hold_lock();
         // A waiter that a signal ends leaves its ticket in the temporary directory.
         let mut put = place.beach();
-        put.args(["put", "--wait", "60", "k", "v"]).env("TMPDIR", place.0.path());
+        put.args(["put", "--wait", "60", "k", "v"]).env("TMPDIR", place.root());
         let waiting = RunningProcess::start(&mut put);
         let mut scanning = place.start(&["scan"]);
         scanning.read_line();
@@ -114,13 +114,13 @@ fn the_tour_cleans_up_after_a_signal() {
         let mut tours = (0..10).map(|_| interrupted_tour(&place, signal));
         let ran = tours.find(|ran| ran.code != 0).expect("a tour that was interrupted");
         assert!(!ran.expect(code).text().contains("Recap"));
-        assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 0);
+        assert_eq!(std::fs::read_dir(place.root()).expect("a directory").count(), 0);
     }
 }
 
 fn interrupted_tour(place: &TestDir, signal: Signal) -> RunResult {
     let mut command = Command::new(BEACH);
-    command.arg("tour").env("TMPDIR", place.0.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.arg("tour").env("TMPDIR", place.root()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut running = RunningProcess(command.spawn().expect("the program"));
     running.read_line();
     running.signal(signal);

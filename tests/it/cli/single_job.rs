@@ -3,9 +3,8 @@
 
 use serde_json::Value;
 
-use super::{RunResult, TestDir};
 use crate::inspect::schema::assert_valid;
-use crate::support::by_tier;
+use crate::support::{RunResult, TestDir, by_tier};
 
 fn manual_store(settings: &[&str]) -> TestDir {
     let place = TestDir::new();

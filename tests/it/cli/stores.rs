@@ -1,6 +1,6 @@
 //! Which store is used, what is created if there is none, and what readers leave unchanged.
 
-use super::{BEACH, RunResult, TestDir, bare, file_states};
+use crate::support::{BEACH, RunResult, TestDir, bare, file_states};
 
 /// `--db` may come before or after the command, and overrides `BEACH_DB`. An empty `BEACH_DB` is
 /// ignored.
@@ -59,7 +59,7 @@ fn a_missing_store_is_an_error_and_is_not_created() {
     std::fs::create_dir(&strangers).expect("a directory");
     std::fs::write(strangers.join("letter"), "private").expect("a file");
     std::fs::create_dir(place.path("empty")).expect("a directory");
-    let before = (file_states(place.0.path()), file_states(&strangers));
+    let before = (file_states(place.root()), file_states(&strangers));
     for dir in ["absent", "absent/below", "empty", "strangers", "strangers/letter"] {
         for words in NEVER_CREATE {
             let ran = RunResult::of(bare().arg("--db").arg(place.path(dir)).args(words));
@@ -71,7 +71,7 @@ fn a_missing_store_is_an_error_and_is_not_created() {
         let ran = RunResult::of(bare().arg("--db").arg(place.path(dir)).args(["put", "k", "v"]));
         ran.expect(5).prints("").stderr_has(dir);
     }
-    assert_eq!((file_states(place.0.path()), file_states(&strangers)), before);
+    assert_eq!((file_states(place.root()), file_states(&strangers)), before);
 }
 
 /// Each command creates the store's directory if its parent exists. With `--no-create`, nothing is
@@ -156,8 +156,8 @@ fn the_same_input_prints_the_same_bytes() {
         &["get", "a", "--json"],
     ] {
         let first = one.run(words).expect(0);
-        one.run(words).expect(0).prints(&first.out);
-        two.run(words).expect(0).prints(&first.out);
+        one.run(words).expect(0).prints(&first.bytes);
+        two.run(words).expect(0).prints(&first.bytes);
     }
 }
 

@@ -4,9 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{RunResult, TestDir, bare};
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
+use crate::support::{RunResult, RunningProcess, TestDir, bare, file_states};
 
 const STORE: &str = "Ada's \"new\" shop";
 
@@ -95,7 +95,7 @@ fn an_undo_command_restores_only_the_deleted_keys() {
         store.beach(&["put", other, "later"]).expect(0);
         store.paste(&deleted, "run:").expect(0);
         store.beach(&["del", "--if-equals", "later", other]).expect(0);
-        store.beach(&["scan", "--ttl", "--to", "j"]).prints(&before.out);
+        store.beach(&["scan", "--ttl", "--to", "j"]).prints(&before.bytes);
     }
 }
 
@@ -176,7 +176,7 @@ fn an_undo_command_works_after_later_writes_and_beside_a_server() {
         let deleted = store.beach(&["del", "--prefix", "order:"]).expect(0);
         store.script("put a 1\nflush\nput b 2\n");
         store.paste(&deleted, "run:").expect(0);
-        assert!(store.beach(&["scan", "order:"]).out == before.out);
+        assert!(store.beach(&["scan", "order:"]).bytes == before.bytes);
     }
 }
 
@@ -299,7 +299,7 @@ fn the_commands_for_a_new_certificate_connect_over_tls() {
 
     let mut shell = Command::new("sh");
     let mut server =
-        super::RunningProcess::start(shell.args(["-c", &serve]).current_dir(store.0.path("")));
+        RunningProcess::start(shell.args(["-c", &serve]).current_dir(store.0.path("")));
     server.read_line();
     store.run("sh", &["-c", &printed("and: ").replace("7379", &port)]).prints("PONG\n");
     server.signal(rustix::process::Signal::TERM);
@@ -312,7 +312,7 @@ fn the_command_for_a_store_with_reserved_keys_converts_it() {
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/v1/reserved");
     store.run("cp", &["-R", fixture, STORE]).expect(0);
     store.paste(&store.beach(&["put", "a", "1"]), "run:").expect(0);
-    store.run("beach", &["--db", "NEW", "scan"]).prints(store.beach(&["scan"]).expect(0).out);
+    store.run("beach", &["--db", "NEW", "scan"]).prints(store.beach(&["scan"]).expect(0).bytes);
     store.run("beach", &["--db", "NEW", "put", "a", "1"]).expect(0);
 }
 
@@ -345,7 +345,7 @@ fn the_commands_that_find_data_elsewhere_find_it() {
 fn the_command_of_du_frees_the_space() {
     let store = AwkwardStore::compacted();
     store.script("del --prefix order:\nflush\n");
-    let size = || super::file_states(&store.0.path(STORE)).values().map(|it| it.0.len()).sum();
+    let size = || file_states(&store.0.path(STORE)).values().map(|it| it.0.len()).sum();
     let before: usize = size();
     store.shell(&between(&store.beach(&["du"]), "\n`", "` would free")).expect(0);
     assert!(size() < before / 2);
@@ -390,7 +390,7 @@ fn the_last_command_of_the_tour_serves_the_web_ui() {
 
     let mut shell = Command::new("sh");
     let mut server =
-        super::RunningProcess::start(shell.args(["-c", &play]).env("TMPDIR", store.0.path("")));
+        RunningProcess::start(shell.args(["-c", &play]).env("TMPDIR", store.0.path("")));
     let line = server.read_line();
     let address = line.strip_prefix("http://127.0.0.1:").and_then(|rest| rest.split_once('/'));
     let port = address.expect("an address").0.parse().expect("a port");

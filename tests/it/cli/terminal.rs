@@ -9,9 +9,9 @@ use rustix::fs::{Mode, OFlags};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
-use super::{BEACH, TestDir};
 use crate::support::process::Command;
 use crate::support::skips::{Need, is_linux, require};
+use crate::support::{BEACH, TestDir};
 
 /// Whether this machine has pseudo-terminals. Records a skip if it does not.
 #[must_use]

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{RunResult, TestDir, bare};
+use crate::support::{RunResult, TestDir, bare};
 
 /// Runs in a directory without any of the project's files. Every step runs, the tour finishes in
 /// time, and no file is left.
@@ -11,7 +11,7 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
     let place = TestDir::new();
     let began = Instant::now();
     let mut command = bare();
-    command.arg("tour").current_dir(place.0.path()).env("TMPDIR", place.0.path());
+    command.arg("tour").current_dir(place.root()).env("TMPDIR", place.root());
     let ran = RunResult::of(&mut command).expect(0).quietly();
 
     // The limit is meant for optimised code.
@@ -37,7 +37,7 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
     }
     assert!(ran.text().lines().all(|line| line.chars().count() <= 80), "{}", ran.text());
 
-    assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 0);
+    assert_eq!(std::fs::read_dir(place.root()).expect("a directory").count(), 0);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn the_tour_can_keep_its_store_and_refuses_a_non_empty_directory() {
     let db = place.db();
     let tour = |json: bool| {
         let mut command = bare();
-        command.args(["tour", "--dir"]).arg(&db).env("TMPDIR", place.0.path());
+        command.args(["tour", "--dir"]).arg(&db).env("TMPDIR", place.root());
         if json {
             command.arg("--json");
         }
@@ -88,7 +88,7 @@ fn the_tour_can_keep_its_store_and_refuses_a_non_empty_directory() {
     place.run(["get", "tide"]).expect(0).prints("high\n");
     place.run(["get", "crash:0099"]).expect(0).prints("99\n");
     tour(false).expect(2).prints("").stderr_has("is not empty");
-    assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 1);
+    assert_eq!(std::fs::read_dir(place.root()).expect("a directory").count(), 1);
 }
 
 /// With `--pause`, the tour waits for a line of input after each step. A signal ends it while it

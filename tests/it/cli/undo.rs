@@ -1,9 +1,9 @@
 //! The undo that `del` prints, and the file in which `rewind --apply` saves it.
 
-use super::TestDir;
 use super::bad_day::{prepared, shell};
 use super::disk::with_mounts;
 use crate::inspect::schema::assert_valid;
+use crate::support::TestDir;
 use crate::support::skips::Need;
 
 const UNDO: &str = "beach rewind --prefix order: --to-seq 3000 --apply";

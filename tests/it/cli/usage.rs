@@ -1,8 +1,8 @@
 //! `--version`, shell completions, manual pages and usage errors.
 
-use super::{RunResult, bare};
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
+use crate::support::{RunResult, bare};
 
 fn run(words: &[&str]) -> RunResult {
     RunResult::of(bare().args(words))
@@ -26,7 +26,7 @@ fn completions_and_manual_pages_are_generated() {
         assert!(["put", "scan", "tour"].iter().all(|verb| ran.text().contains(verb)), "{shell}");
     }
     if has(Need::Bash, "bash --version") {
-        let script = run(&["completions", "bash"]).out;
+        let script = run(&["completions", "bash"]).bytes;
         let mut shell = Command::new("bash");
         RunResult::of(shell.args(["-n", "/dev/stdin"]).write_stdin(script)).expect(0).quietly();
     }

@@ -1,9 +1,10 @@
 //! Keys, values and names are printed as inert text: they can neither control a terminal nor run as
 //! spreadsheet formulas.
 
-use super::{BEACH, RunResult, TestDir, terminal};
+use super::terminal;
 use crate::support::process::Command;
 use crate::support::skips::{Need, probe};
+use crate::support::{BEACH, RunResult, TestDir};
 
 /// Sets the window title, clears the screen with an 8-bit control, and reverses the writing direction.
 const CONTROLS: &str = "x\u{1b}]0;title\u{7}\u{9b}2J\u{202e}y";
@@ -92,8 +93,8 @@ fn a_dump_escapes_formulas_unless_it_is_told_not_to() {
     }
     for dump in [plain, escaped] {
         let copy = TestDir::new();
-        copy.feed(&["load", "-"], dump.out).expect(0);
-        copy.run(["scan"]).expect(0).prints(place.run(["scan"]).out);
+        copy.feed(&["load", "-"], dump.bytes).expect(0);
+        copy.run(["scan"]).expect(0).prints(place.run(["scan"]).bytes);
     }
 }
 

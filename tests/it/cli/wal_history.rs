@@ -8,8 +8,8 @@ use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::{Options, Result};
 
-use super::{RunResult, RunningProcess, TestDir};
 use crate::support::process::Command;
+use crate::support::{RunResult, RunningProcess, TestDir};
 
 const WAL_DUMP: &str = env!("CARGO_BIN_EXE_beach-walDump");
 

@@ -5,9 +5,9 @@ use std::time::Instant;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{MINUTE, RunningProcess, TestDir};
 use crate::inspect::schema::assert_valid;
 use crate::server::ServerProcess;
+use crate::support::{MINUTE, RunningProcess, TestDir};
 
 /// Reads steps of `stats --watch` until one satisfies the predicate, and returns it. Calls
 /// `meanwhile` before each step.

@@ -5,10 +5,9 @@
 
 use std::fs;
 
-use super::TestDir;
 use super::bad_day::{prepared, shell};
-use crate::support::by_tier;
 use crate::support::skips::{Need, has};
+use crate::support::{TestDir, by_tier};
 
 /// A command that handles the means of recovery. All fields are shell scripts.
 struct Case {

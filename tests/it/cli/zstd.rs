@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::{RunResult, TestDir};
 use crate::engine::zstd::{order, put_orders};
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir};
 
 fn orders() -> TestDir {
     let dir = TestDir::new();

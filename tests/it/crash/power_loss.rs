@@ -16,19 +16,18 @@ mod recording;
 mod servers;
 mod workspace;
 
-use std::fs;
 use std::process::Stdio;
 use std::thread::sleep;
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::trial::Trial;
 use crate::inspect::schema::assert_valid;
 use crate::support::process::Child;
 use crate::support::skips::{Need, has};
+use crate::support::{RunResult, TestDir};
 
-/// The options that test the scripts of a [`Trial`].
+/// The options that test the scripts of a [`TestDir`].
 const SCRIPTS: &str = "--dir scratch --setup 'sh setup.sh' --check 'sh check.sh' -- sh run.sh";
 
 /// A check for the tests that are about something else. It accepts whatever a program writes, and rejects
@@ -49,34 +48,30 @@ fn python(program: &str) -> String {
     format!("exec python3 -S -u - <<'END'\n{program}\nEND")
 }
 
-impl Trial {
+impl TestDir {
     /// Creates the scripts `setup.sh`, `run.sh` and `check.sh`.
-    fn new(setup: &str, program: &str, check: &str) -> Trial {
-        let trial = Trial::empty();
-        trial.write("setup.sh", &format!("set -e\n{setup}\n"));
-        trial.write("run.sh", &format!("set -e\n{program}\n"));
-        trial.write("check.sh", &format!("{check}\n"));
+    fn with_scripts(setup: &str, program: &str, check: &str) -> TestDir {
+        let trial = TestDir::new();
+        trial.file("setup.sh", format!("set -e\n{setup}\n"));
+        trial.file("run.sh", format!("set -e\n{program}\n"));
+        trial.file("check.sh", format!("{check}\n"));
         trial
     }
 
-    fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).expect(name)
-    }
-
-    /// Tests the scripts, and returns the text report and the standard error.
+    /// Tests the scripts, with the text report.
     #[track_caller]
-    fn text(&self, options: &str, code: i32) -> (String, String) {
-        self.run(&format!("beach-crash power {options} {SCRIPTS}"), code)
+    fn power_test(&self, options: &str, code: i32) -> RunResult {
+        self.sh(&format!("beach-crash power {options} {SCRIPTS}"), code)
     }
 
     /// Tests the scripts with `--json`.
     #[track_caller]
-    fn json(&self, options: &str, code: i32) -> JsonReport {
-        JsonReport::parse(&self.text(&format!("--json {options}"), code).0)
+    fn power_report(&self, options: &str, code: i32) -> JsonReport {
+        JsonReport::parse(&self.power_test(&format!("--json {options}"), code).out)
     }
 
     /// Starts a test of the scripts, and returns once a script has created the file `ready`.
-    fn start(&self, options: &str) -> Child {
+    fn start_power_test(&self, options: &str) -> Child {
         let mut command = self.shell(&format!("exec beach-crash power {options} {SCRIPTS}"));
         let mut child =
             command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("a shell");
@@ -90,7 +85,7 @@ impl Trial {
     /// Asserts that the test has emptied its directory and removed its lock file.
     #[track_caller]
     fn assert_cleaned_up(&self) {
-        assert_eq!(self.run("ls -A scratch", 0).0, "");
+        assert_eq!(self.sh("ls -A scratch", 0).out, "");
         assert!(!self.path("scratch.beach-crash-lock").exists());
     }
 }

@@ -24,43 +24,42 @@ mod states;
 mod variants;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::Output;
 
 use serde_json::Value;
 
-use super::trial::Trial;
 use crate::inspect::schema::assert_valid;
 use crate::support::skips::{Need, has};
+use crate::support::{RunResult, TestDir};
 
 /// Shell functions for the scripts: `say KEY VALUE` prints a put.
 const SAY: &str = r#"say() { printf '{"op":"put","key":"%s","value":"%s"%s}\n' "$1" "$2" "$3"; }"#;
 
-impl Trial {
-    fn script(&self, text: &str) {
-        self.write("w.sh", &format!("{SAY}\n{text}\n"));
+impl TestDir {
+    fn write_script(&self, text: &str) {
+        self.file("w.sh", format!("{SAY}\n{text}\n"));
     }
 
     /// Runs `beach-crash run` on a script, and returns the JSON objects that it prints and its
     /// standard error.
     #[track_caller]
-    fn test(&self, options: &str, script: &str, code: i32) -> (Vec<Value>, String) {
-        self.script(script);
-        let (out, err) =
-            self.run(&format!("beach-crash run --json --seed 1 {options} -- sh w.sh"), code);
+    fn kill_test(&self, options: &str, script: &str, code: i32) -> (Vec<Value>, String) {
+        self.write_script(script);
+        let RunResult { out, err, .. } =
+            self.sh(&format!("beach-crash run --json --seed 1 {options} -- sh w.sh"), code);
         assert_valid("crash-program", &out);
         (out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect(), err)
     }
 
-    /// Like [`Trial::test`], but leaves the status and the output to the caller.
-    fn attempt(&self, options: &str, script: &str) -> Output {
-        self.script(script);
+    /// Like [`TestDir::kill_test`], but leaves the status and the output to the caller.
+    fn attempt_kill_test(&self, options: &str, script: &str) -> RunResult {
+        self.write_script(script);
         let test = format!("beach-crash run --seed 1 {options} -- sh w.sh");
-        self.shell(&test).output().expect("a shell")
+        RunResult::of(&mut self.shell(&test))
     }
 
     /// Asserts that none of the processes listed in the file `pids` is still running.
     fn assert_no_process_left(&self) {
-        self.run("test -s pids && for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);
+        self.sh("test -s pids && for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);
     }
 }
 
@@ -109,20 +108,23 @@ fn with_growing_wait(
     first_wait: f64,
     status: i32,
     text: &str,
-    mut test: impl FnMut(f64) -> Output,
+    mut test: impl FnMut(f64) -> RunResult,
 ) -> String {
     let mut wait = first_wait;
     loop {
         let ran = test(wait);
-        let out = String::from_utf8_lossy(&ran.stdout);
-        let err = String::from_utf8_lossy(&ran.stderr);
-        if ran.status.code() == Some(status) && (out.contains(text) || err.contains(text)) {
-            return out.into_owned();
+        if ran.code == status && (ran.out.contains(text) || ran.err.contains(text)) {
+            return ran.out;
         }
 
-        let has_expired = EXPIRED_WAIT.iter().any(|words| err.contains(words));
-        let may_repeat = has_expired && !ran.status.success() && wait < 15.0;
-        assert!(may_repeat, "expected {status} and {text:?}, found {}:\n{out}{err}", ran.status);
+        let has_expired = EXPIRED_WAIT.iter().any(|words| ran.err.contains(words));
+        let may_repeat = has_expired && ran.code != 0 && wait < 15.0;
+        assert!(
+            may_repeat,
+            "expected {status} and {text:?}, found {}:\n{}",
+            ran.code,
+            ran.all_output()
+        );
         wait *= 4.0;
     }
 }
@@ -137,7 +139,7 @@ fn only_an_expired_wait_repeats_a_test() {
         let mut count = 0;
         let attempt = |_| {
             count += 1;
-            Trial::empty().shell(script).output().expect("a shell")
+            RunResult::of(&mut TestDir::new().shell(script))
         };
         let result = catch_unwind(AssertUnwindSafe(|| with_growing_wait(1.0, 4, "other", attempt)));
         assert!(result.is_err() && count == expected_count, "{script}: {count} attempts");
@@ -158,31 +160,31 @@ fn the_examples_for_testing_your_program_work() {
         include_str!("../../../docs/crash-testing.md"),
         include_str!("../../../docs/disk-faults.md")
     );
-    let yard = Trial::empty();
+    let yard = TestDir::new();
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let blocks: Vec<&str> = blocks.collect();
     // The last block runs an example script, which `tests/evidence.py` checks.
     let [honest, hasty, sqlite, redis, initialized_redis, _] = blocks[..] else {
         panic!("{blocks:?}")
     };
-    let (out, _) = yard.run(honest, 0);
+    let out = yard.sh(honest, 0).out;
     assert!(out.contains(" states passed; ") && out.contains("power loss was not tested"), "{out}");
 
-    let (out, err) = yard.run(hasty, 7);
+    let RunResult { out, err, .. } = yard.sh(hasty, 7);
     assert!(out.starts_with("lost \"order:1\"") && out.contains("acknowledged), found "), "{out}");
-    let (repeated, _) = yard.run(repeat_command(&err), 7);
+    let repeated = yard.sh(repeat_command(&err), 7).out;
     assert_eq!(repeated.lines().next(), out.lines().next());
 
     if has(Need::Sqlite, "python3 -c 'import sqlite3' && sqlite3 -json :memory: 'select 1'") {
         // `python3` may be a wrapper script that makes more system calls than the program itself,
         // so use the real interpreter.
-        let (python, _) = yard.run("python3 -c 'import sys; print(sys.executable)'", 0);
-        yard.run(&sqlite.replace("python3", python.trim()), 0);
+        let python = yard.sh("python3 -c 'import sys; print(sys.executable)'", 0).out;
+        yard.sh(&sqlite.replace("python3", python.trim()), 0);
     }
     if has(Need::Redis, "redis-server --version && redis-cli -e --version") {
-        let (out, _) = yard.run(redis, 7);
+        let out = yard.sh(redis, 7).out;
         assert!(out.contains("A write can be torn") && out.contains("Bad file format"), "{out}");
-        yard.run(initialized_redis, 0);
+        yard.sh(initialized_redis, 0);
     }
 }
 
@@ -192,8 +194,8 @@ fn the_examples_for_testing_your_program_work() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn writers_that_use_a_server_lose_nothing() {
-    let yard = Trial::empty();
-    yard.run("beach --db db put old 1 && beach --db db --in users put old 2", 0);
+    let yard = TestDir::new();
+    yard.sh("beach --db db put old 1 && beach --db db --in users put old 2", 0);
     let script = r#"
         batch='{"op":"del_range","keyspace":"users","from":"p"}
         {"op":"put","keyspace":"users","key":"p'$BEACH_SEED'","value":"1","expires_ms":9999999999999,"tag":7}
@@ -207,10 +209,11 @@ fn writers_that_use_a_server_lose_nothing() {
             beach put shared $w$n.$BEACH_SEED || exit; echo ok $w
           done &
         done; wait"#;
-    let (objects, _) = yard.test("--db db --ignore pids --kill-at 9:any:3 --wait 60", script, 0);
+    let (objects, _) =
+        yard.kill_test("--db db --ignore pids --kill-at 9:any:3 --wait 60", script, 0);
     let summary = objects.last().expect("a summary");
     assert!(summary["kills"] == 10 && summary["operations"].as_u64() >= Some(10), "{summary}");
-    assert_eq!(yard.run("beach --db db get old", 0).0, "1\n");
+    assert_eq!(yard.sh("beach --db db get old", 0).out, "1\n");
     yard.assert_no_process_left();
 }
 
@@ -220,12 +223,13 @@ fn writers_that_use_a_server_lose_nothing() {
 #[test]
 fn the_system_call_at_which_data_is_lost_is_reported() {
     let script = r#"for n in 1 2 3 4 5; do say k $n.$BEACH_SEED; printf 'k\t%s\n' $n.$BEACH_SEED > db; echo ok; done"#;
-    let (objects, _) = Trial::empty().test(FILE, script, 7);
+    let (objects, _) = TestDir::new().kill_test(FILE, script, 7);
     assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
-    let (objects, err) = Trial::empty().test(&format!("{FILE} --kill-at 3:write:2"), script, 7);
+    let (objects, err) =
+        TestDir::new().kill_test(&format!("{FILE} --kill-at 3:write:2"), script, 7);
     assert!(err.contains("killed at the system call write (db), after ok number 3"), "{err}");
     assert_eq!((&objects[1]["line"], &objects[2]["file"]), (&5.into(), &"db".into()));
-    Trial::empty().test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
+    TestDir::new().kill_test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
 }
 
 /// The script acknowledges one write too early. Once a run gets past that point, the value is
@@ -234,31 +238,31 @@ fn the_system_call_at_which_data_is_lost_is_reported() {
 #[test]
 fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
     let script = r#"for n in $(seq 20); do say k$n v; [ $n = 13 ] && echo ok; printf 'k%s\tv\n' $n >> db; echo ok; done"#;
-    let (objects, _) = Trial::empty().test(FILE, script, 7);
+    let (objects, _) = TestDir::new().kill_test(FILE, script, 7);
     assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["key"], "k13");
 }
 
 /// A `beach-crash` that runs under another `beach-crash` is not allowed to use ptrace.
 #[test]
 fn without_ptrace_only_an_explicit_option_allows_timed_kills() {
-    let yard = Trial::empty();
-    yard.script(&endless(":", ":"));
+    let yard = TestDir::new();
+    yard.write_script(&endless(":", ":"));
     let inner = format!("beach-crash run --seed 1 {FILE} --cycles 6 --service");
-    yard.write("inner.sh", &format!("cd $BEACH_START_DIR; {inner} -- sh w.sh 2> refusal; {inner} --no-trace -- sh w.sh > out"));
+    yard.file("inner.sh", format!("cd $BEACH_START_DIR; {inner} -- sh w.sh 2> refusal; {inner} --no-trace -- sh w.sh > out"));
     if cfg!(target_os = "linux") {
-        yard.run("beach-crash run --dump true --ignore $PWD --kill-at 1:0us --cycles 1 --wait 60 -- sh inner.sh", 4);
+        yard.sh("beach-crash run --dump true --ignore $PWD --kill-at 1:0us --cycles 1 --wait 60 -- sh inner.sh", 4);
         assert!(
-            yard.run("cat refusal", 0).0.contains("no verdict: tracing a program needs ptrace")
+            yard.sh("cat refusal", 0).out.contains("no verdict: tracing a program needs ptrace")
         );
     } else {
-        yard.run(&format!("{inner} -- sh w.sh > out"), 0);
+        yard.sh(&format!("{inner} -- sh w.sh > out"), 0);
     }
 
-    let (out, _) = yard.run("cat out", 0);
+    let out = yard.sh("cat out", 0).out;
     let limits =
         "the kills were only timed, and files outside the test's directory were not guarded\n";
     assert!(out.ends_with(limits) && out.contains("6 real kills"), "{out}");
-    yard.test(&format!("{FILE} --no-trace"), "say a 1; echo ok", 7);
+    yard.kill_test(&format!("{FILE} --no-trace"), "say a 1; echo ok", 7);
 }
 
 #[test]
@@ -267,8 +271,8 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
     let buffered = r#"printf 'a\t1\n' >> db; sleep 60"#;
     let setup = r#"--setup 'printf "a\t0\n" > db'"#;
     let check = |options: &str, script: &str, code: i32, why: &str| {
-        let yard = Trial::empty();
-        let (objects, err) = yard.test(&format!("{setup} {FILE} {options}"), script, code);
+        let yard = TestDir::new();
+        let (objects, err) = yard.kill_test(&format!("{setup} {FILE} {options}"), script, code);
         assert!(
             err.contains(why) && objects.iter().all(|it| it["t"] == "cycle"),
             "{script}: {err}"
@@ -300,18 +304,20 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
         [("sleep 60", "no operation was acknowledged"), (buffered, "flush each line")]
     {
         let out = with_growing_wait(0.3, 4, why, |wait| {
-            Trial::empty()
-                .attempt(&format!("--json {setup} {FILE} --service --wait {wait}"), script)
+            TestDir::new().attempt_kill_test(
+                &format!("--json {setup} {FILE} --service --wait {wait}"),
+                script,
+            )
         });
         assert!(out.lines().all(|line| line.starts_with(r#"{"t":"cycle""#)), "{out}");
     }
 
-    let yard = Trial::empty();
-    assert!(yard.test("--dump false", FINITE, 4).1.contains("--dump failed"));
+    let yard = TestDir::new();
+    assert!(yard.kill_test("--dump false", FINITE, 4).1.contains("--dump failed"));
     assert!(
-        yard.run("beach-crash run --db new -- ./absent", 5).1.contains("could not start ./absent")
+        yard.sh("beach-crash run --db new -- ./absent", 5).err.contains("could not start ./absent")
     );
-    assert!(yard.run("beach-crash run --cycles 1 -- true", 4).1.contains("give --check COMMAND"));
+    assert!(yard.sh("beach-crash run --cycles 1 -- true", 4).err.contains("give --check COMMAND"));
 }
 
 /// `beach-crash` kills even a process that has left its session. This holds with and without
@@ -321,17 +327,17 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
 fn no_child_process_outlives_beach_crash() {
     let daemon = "rm -f up; (setsid sh -c 'echo $$ >> $BEACH_START_DIR/pids; : > up; exec sleep 600' &); until [ -e up ]; do sleep 0.01; done";
     for options in ["--ignore pids", "--no-trace"] {
-        let yard = Trial::empty();
-        yard.test(
+        let yard = TestDir::new();
+        yard.kill_test(
             &format!("{FILE} {options} --cycles 3 --kill-at 2:0us"),
             &format!("{daemon}; {}", endless(":", ":")),
             0,
         );
         yard.assert_no_process_left();
-        yard.script(&format!(
+        yard.write_script(&format!(
             "{daemon}; echo $$ >> $BEACH_START_DIR/pids; kill -TERM $PPID; sleep 600"
         ));
-        yard.run(&format!("beach-crash run {FILE} {options} --wait 600 -- sh w.sh; exit $?"), 143);
+        yard.sh(&format!("beach-crash run {FILE} {options} --wait 600 -- sh w.sh; exit $?"), 143);
         yard.assert_no_process_left();
     }
 }
@@ -340,7 +346,8 @@ fn no_child_process_outlives_beach_crash() {
 #[test]
 fn a_database_that_a_kill_makes_unreadable_is_a_violation() {
     let options = "--dump '[ ! -e db ] || grep . db' --kill-at 3:write:1";
-    let (objects, err) = Trial::empty().test(options, &endless(":", "[ $n != 3 ] || : > db"), 7);
+    let (objects, err) =
+        TestDir::new().kill_test(options, &endless(":", "[ $n != 3 ] || : > db"), 7);
     assert!(err.contains("cannot be read after this kill: --dump failed"), "{err}");
     assert!(err.contains("write (standard output), after ok number 3"), "{err}");
     assert_eq!(objects.last().expect("a summary")["violations"], 1);
@@ -350,7 +357,7 @@ fn a_database_that_a_kill_makes_unreadable_is_a_violation() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_dump_that_hangs_after_a_kill_is_a_violation() {
     let options = "--dump '[ ! -e db ] || sleep 600' --wait 2 --setup ': > up' --kill-at 1:0us";
-    let (_, err) = Trial::empty().test(options, &endless(":", ":"), 7);
+    let (_, err) = TestDir::new().kill_test(options, &endless(":", ":"), 7);
     assert!(err.contains("after this kill: --dump did not finish within 2 s"), "{err}");
 }
 
@@ -367,14 +374,15 @@ fn the_recovery_of_the_program_is_killed_too() {
           v=$n.$BEACH_SEED; say a $v; say b $v; echo '{"op":"commit"}'
           echo $v > journal; apply; : > journal; echo ok
         done"#;
-    let (dump, yard) = ("--dump 'sh w.sh dump'", Trial::empty());
-    yard.test(&format!("{dump} --kill-at 1:openat:3 --cycles 2"), script, 0);
-    let (objects, err) = yard.test(&format!("{dump} --kill-at 1:openat:3,0:openat:2"), script, 7);
+    let (dump, yard) = ("--dump 'sh w.sh dump'", TestDir::new());
+    yard.kill_test(&format!("{dump} --kill-at 1:openat:3 --cycles 2"), script, 0);
+    let (objects, err) =
+        yard.kill_test(&format!("{dump} --kill-at 1:openat:3,0:openat:2"), script, 7);
     assert!(objects[0]["checked"] == false && objects[2]["kind"] == "torn", "{objects:?}");
     assert!(err.contains("openat (db), before its first ok"), "{err}");
-    yard.run(repeat_command(&err), 7);
+    yard.sh(repeat_command(&err), 7);
 
-    let (_, err) = Trial::empty().test(&format!("{dump} --cycles 0"), script, 7);
+    let (_, err) = TestDir::new().kill_test(&format!("{dump} --cycles 0"), script, 7);
     assert!(err.contains("then the next start, killed at"), "{err}");
 }
 
@@ -384,7 +392,7 @@ fn the_recovery_of_the_program_is_killed_too() {
 fn a_key_that_goes_back_to_an_older_value_is_lost() {
     let undo = "if [ -s db ]; then head -n 1 db > old; mv old db; exit; fi";
     let script = format!("{undo}; {}", endless(":", ":"));
-    let (objects, err) = Trial::empty().test(&format!("{FILE} --kill-at 3:any:1"), &script, 7);
+    let (objects, err) = TestDir::new().kill_test(&format!("{FILE} --kill-at 3:any:1"), &script, 7);
     assert!(objects[2]["kind"] == "lost" && !err.contains("flush"), "{objects:?} {err}");
 }
 
@@ -397,7 +405,7 @@ fn a_rare_step_is_killed() {
     let rarely = |command: &str| format!("[ $((n % 300)) != 0 ] || {command}");
     let moving = job(400, ":", &rarely("{ mv db old; mv old db; }"));
     for script in [moving, job(400, &rarely("echo ok"), ":")] {
-        let (objects, _) = Trial::empty().test(FILE, &script, 7);
+        let (objects, _) = TestDir::new().kill_test(FILE, &script, 7);
         assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
     }
 }
@@ -405,7 +413,7 @@ fn a_rare_step_is_killed() {
 #[test]
 fn a_dump_that_never_prints_a_key_is_named_as_a_possible_cause() {
     let (_, err) =
-        Trial::empty().test("--dump true --kill-at 1:0us", "say a 1; echo ok; sleep 60", 7);
+        TestDir::new().kill_test("--dump true --kill-at 1:0us", "say a 1; echo ok; sleep 60", 7);
     assert!(err.contains("the dump has never printed a key") && !err.contains("threads"), "{err}");
 }
 
@@ -413,12 +421,13 @@ fn a_dump_that_never_prints_a_key_is_named_as_a_possible_cause() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_clean_run_prints_no_error_and_ends_with_a_sentence() {
-    let yard = Trial::empty();
-    yard.script(&job(5, ":", ":"));
-    let (out, err) = yard.run("beach-crash run --seed 1 --dump 'cat db' --cycles 2 -- sh w.sh", 0);
+    let yard = TestDir::new();
+    yard.write_script(&job(5, ":", ":"));
+    let RunResult { out, err, .. } =
+        yard.sh("beach-crash run --seed 1 --dump 'cat db' --cycles 2 -- sh w.sh", 0);
     let last = "nothing was lost: after each kill, every acknowledged write was there";
     assert!(out.lines().last() == Some(last) && !err.contains("--dump"), "{out}{err}");
-    let (objects, err) = yard.test("--dump no-such-command", FINITE, 2);
+    let (objects, err) = yard.kill_test("--dump no-such-command", FINITE, 2);
     assert!(
         objects.is_empty() && err.contains("--dump names a command that was not found"),
         "{err}"
@@ -431,16 +440,16 @@ fn a_clean_run_prints_no_error_and_ends_with_a_sentence() {
 fn a_kill_point_that_no_cycle_reaches_is_named_with_the_calls_that_were_seen() {
     let options = "--check true --cycles 2 --kill-at";
     let job = "echo 1 > new; sync -d new; echo saved";
-    let (_, err) = Trial::empty().test(&format!("{options} 0:fsync:1"), job, 4);
+    let (_, err) = TestDir::new().kill_test(&format!("{options} 0:fsync:1"), job, 4);
     assert!(err.contains("--kill-at 0:fsync:1") && err.contains("fdatasync, openat"), "{err}");
 
     let service = format!("{job}; sleep 600");
     with_growing_wait(0.3, 4, "no cycle reached", |wait| {
-        Trial::empty().attempt(&format!("--wait {wait} {options} 0:fsync:1"), &service)
+        TestDir::new().attempt_kill_test(&format!("--wait {wait} {options} 0:fsync:1"), &service)
     });
 
     let both = format!("{options} 0:fsync:1,0:fdatasync:1");
-    let (_, err) = Trial::empty().test(&both, job, 4);
+    let (_, err) = TestDir::new().kill_test(&both, job, 4);
     assert!(err.contains("no cycle reached --kill-at 0:fsync:1;"), "{err}");
 }
 
@@ -448,10 +457,10 @@ fn a_kill_point_that_no_cycle_reaches_is_named_with_the_calls_that_were_seen() {
 #[cfg(target_os = "linux")]
 #[test]
 fn the_summary_counts_the_operations_of_the_first_start() {
-    let yard = Trial::empty();
-    yard.script("say tide low; echo ok; echo low > elsewhere");
-    let (out, _) =
-        yard.run("beach -q --db db put crab 1; beach-crash run --seed 1 --db db -- sh w.sh", 7);
+    let yard = TestDir::new();
+    yard.write_script("say tide low; echo ok; echo low > elsewhere");
+    let out =
+        yard.sh("beach -q --db db put crab 1; beach-crash run --seed 1 --db db -- sh w.sh", 7).out;
     assert!(out.contains("0 real kills; 1 acknowledged operation"), "{out}");
 }
 
@@ -460,7 +469,7 @@ fn the_summary_counts_the_operations_of_the_first_start() {
 #[test]
 fn a_check_command_judges_a_program_that_prints_no_operations() {
     let check = "--check '[ ! -e file ] || [ -s file ]'";
-    let (objects, _) = Trial::empty().test(
+    let (objects, _) = TestDir::new().kill_test(
         &format!("{check} --cycles 7"),
         "echo a > new; mv new file; echo saved",
         0,
@@ -469,10 +478,10 @@ fn a_check_command_judges_a_program_that_prints_no_operations() {
     let summary = objects.last().expect("a summary");
     assert!(summary["first_start_kills"].as_u64() > Some(0), "{objects:?}");
     for script in ["for n in 1 2 3; do echo a > file; echo saved; done", "echo a > file"] {
-        let yard = Trial::empty();
-        let (_, err) = yard.test(check, script, 7);
+        let yard = TestDir::new();
+        let (_, err) = yard.kill_test(check, script, 7);
         assert!(err.contains("the check fails after this kill"), "{script}: {err}");
-        yard.run(repeat_command(&err), 7);
+        yard.sh(repeat_command(&err), 7);
     }
     for (options, code, why) in [
         ("--check 'echo never; false'", 4, "the check has not passed"),
@@ -480,7 +489,7 @@ fn a_check_command_judges_a_program_that_prints_no_operations() {
         ("--check true --db db", 2, "cannot be used with"),
         ("--check true --dump true", 2, "cannot be used with"),
     ] {
-        let (_, err) = Trial::empty().test(options, "echo hello", code);
+        let (_, err) = TestDir::new().kill_test(options, "echo hello", code);
         assert!(err.contains(why), "{options}: {err}");
     }
 }
@@ -488,10 +497,10 @@ fn a_check_command_judges_a_program_that_prints_no_operations() {
 #[cfg(target_os = "linux")]
 #[test]
 fn the_check_sees_the_whole_lines_of_all_cycles() {
-    let yard = Trial::empty();
+    let yard = TestDir::new();
     let options = r#"--check '[ -e file ] && cp "$BEACH_PRINTED" "$BEACH_START_DIR/seen"' --kill-at 1:openat:1 --cycles 2"#;
-    yard.test(options, "echo 1 > file; echo saved $BEACH_SEED; printf half; : > file", 0);
-    assert_eq!(yard.run("cat seen", 0).0, "saved 1\nsaved 2\n");
+    yard.kill_test(options, "echo 1 > file; echo saved $BEACH_SEED; printf half; : > file", 0);
+    assert_eq!(yard.sh("cat seen", 0).out, "saved 1\nsaved 2\n");
 }
 
 /// The program truncates its only copy, and fills it with `sendfile`.
@@ -504,7 +513,7 @@ fn sendfile_is_a_kill_point() {
     }
     let copy = "import os; os.sendfile(1, 0, 0, 9999)";
     let script = endless(":", &format!("cp db copy; python3 -c '{copy}' < copy > db"));
-    let (_, err) = Trial::empty().test(&format!("{FILE} --kill-at 1:sendfile:1"), &script, 7);
+    let (_, err) = TestDir::new().kill_test(&format!("{FILE} --kill-at 1:sendfile:1"), &script, 7);
     assert!(err.contains("killed at the system call sendfile (db)"), "{err}");
 }
 
@@ -519,7 +528,7 @@ fn sigstop_pauses_a_traced_process() {
         sleep 0.2; [ ! -e resumed ] || exit 1
         until [ -e resumed ]; do kill -CONT $!; sleep 0.01; done"#;
     let script = format!("{pause}\n{}", endless(":", ":"));
-    Trial::empty().test(&format!("{FILE} --cycles 1 --kill-at 1:any:1"), &script, 0);
+    TestDir::new().kill_test(&format!("{FILE} --cycles 1 --kill-at 1:any:1"), &script, 0);
 }
 
 /// The script takes a lock for each update, and waits for ever if a kill has left the lock behind.
@@ -532,11 +541,11 @@ fn a_program_that_hangs_after_a_kill_is_a_violation() {
     {
         let update =
             format!("until mkdir lock; do sleep 0.1; done; echo 1 > total; rmdir lock; {report}");
-        let yard = Trial::empty();
+        let yard = TestDir::new();
         let script = format!("{start}; while :; do {update}; done");
-        let (_, err) = yard.test("--dir scratch --check true --service --wait 2", &script, 7);
+        let (_, err) = yard.kill_test("--dir scratch --check true --service --wait 2", &script, 7);
         assert!(err.contains("the program hangs"), "{script}: {err}");
-        let (_, err) = yard.run(repeat_command(&err), 7);
+        let err = yard.sh(repeat_command(&err), 7).err;
         assert!(err.contains("the program hangs"), "{script}: {err}");
     }
 }
@@ -547,7 +556,11 @@ fn a_program_that_hangs_after_a_kill_is_a_violation() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_slow_start_gets_the_whole_wait() {
     let script = "[ -e started ] || sleep 6; : >> started; echo 1 > total; echo saved";
-    Trial::empty().test("--setup 'echo 0 > total' --check 'test -s total' --cycles 1", script, 7);
+    TestDir::new().kill_test(
+        "--setup 'echo 0 > total' --check 'test -s total' --cycles 1",
+        script,
+        7,
+    );
 }
 
 #[cfg(target_os = "linux")]
@@ -555,7 +568,8 @@ fn a_slow_start_gets_the_whole_wait() {
 fn a_program_that_changes_no_file_gets_no_verdict() {
     let script = "echo starting >&2; sleep 60";
     with_growing_wait(0.3, 4, "the program changed no file", |wait| {
-        Trial::empty().attempt(&format!("--check true --cycles 2 --service --wait {wait}"), script)
+        TestDir::new()
+            .attempt_kill_test(&format!("--check true --cycles 2 --service --wait {wait}"), script)
     });
 }
 
@@ -565,7 +579,7 @@ fn a_program_that_changes_no_file_gets_no_verdict() {
 fn the_creation_of_a_file_is_tested() {
     let script = "[ -e db ] || echo header > db; echo row >> db; echo saved";
     let check = "--check '[ ! -e db ] || head -n 1 db | grep -q header'";
-    let (_, err) = Trial::empty().test(check, script, 7);
+    let (_, err) = TestDir::new().kill_test(check, script, 7);
     assert!(err.contains("the first start, killed at the system call write (db)"), "{err}");
 }
 
@@ -578,8 +592,8 @@ fn the_terminal_shows_the_wait_for_an_exit_and_the_progress_of_the_states() {
     if !terminal::is_available() {
         return;
     }
-    let yard = Trial::empty();
-    yard.script("for n in 1 2 3; do echo row >> db; echo saved; done");
+    let yard = TestDir::new();
+    yard.write_script("for n in 1 2 3; do echo row >> db; echo saved; done");
     let check = "sleep 0.3; ! grep -s garbled db";
     let mut command =
         yard.shell(&format!("beach-crash run --cycles 0 --check '{check}' -- sh w.sh > out"));
@@ -596,14 +610,14 @@ fn the_terminal_shows_the_wait_for_an_exit_and_the_progress_of_the_states() {
 fn a_large_write_is_ended_at_a_page_boundary_and_the_data_from_before_is_kept() {
     let script = "dd if=/dev/zero of=log bs=20000 count=1 oflag=append conv=notrunc; echo saved";
     let options = "--dir scratch --setup ': > log' --check '[ $(($(wc -c < log) % 20000)) = 0 ]'";
-    let yard = Trial::empty();
-    let (_, err) = yard.test(options, script, 7);
+    let yard = TestDir::new();
+    let (_, err) = yard.kill_test(options, script, 7);
     assert!(err.contains("halfway through the system call write ("), "{err}");
     assert_eq!(
-        yard.run("wc -c < scratch.failed/1/log; wc -c < scratch.failed/2/log", 0).0,
+        yard.sh("wc -c < scratch.failed/1/log; wc -c < scratch.failed/2/log", 0).out,
         "0\n8192\n"
     );
 
-    yard.run(repeat_command(&err), 7);
-    yard.run("cmp scratch.failed/2/log scratch.failed/replay/2/log", 0);
+    yard.sh(repeat_command(&err), 7);
+    yard.sh("cmp scratch.failed/2/log scratch.failed/replay/2/log", 0);
 }

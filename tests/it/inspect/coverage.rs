@@ -8,9 +8,8 @@ use beachdb::{Durability, Error, WriteBatch};
 
 use beachdb::inspect::coverage::{Bytes, coverage};
 
-use super::stores::{BEACH, Beach};
 use crate::engine::history::{DIR, tiny};
-use crate::support::by_tier;
+use crate::support::{BEACH, TestDir, by_tier};
 
 /// Returns the coverage totals of the store in `DIR`, and the total size of its files.
 fn covered(vfs: &SimVfs) -> (Bytes, u64) {
@@ -30,16 +29,16 @@ fn covered(vfs: &SimVfs) -> (Bytes, u64) {
 /// unexplained. LOCK, CURRENT and foreign files are counted too. Both text and JSON output are run.
 #[test]
 fn no_byte_of_a_busy_store_is_unexplained() {
-    let beach = Beach::busy();
-    fs::write(beach.path("notes.txt"), "not a file of the store's").expect("a file");
-    fs::create_dir(beach.path("folder")).expect("a directory");
-    let ran = beach.run(BEACH, &["--db", "sand", "check", "--coverage"]);
+    let beach = TestDir::busy();
+    fs::write(beach.db_path("notes.txt"), "not a file of the store's").expect("a file");
+    fs::create_dir(beach.db_path("folder")).expect("a directory");
+    let ran = beach.tool(BEACH, &["--db", "sand", "check", "--coverage"]);
     assert_eq!(ran.code, 0, "{}{}", ran.out, ran.err);
-    let ran = beach.run(BEACH, &["--db", "sand", "check", "--coverage", "--json"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "check", "--coverage", "--json"]);
     ran.assert_valid("check");
     let mut sum = 0;
     for file in ran.of_kind("coverage") {
-        let size = fs::metadata(beach.home().join(file["path"].as_str().expect("a path")))
+        let size = fs::metadata(beach.root().join(file["path"].as_str().expect("a path")))
             .expect("a file")
             .len();
         assert_eq!((&file["size"], &file["unexplained"]), (&size.into(), &0.into()), "{file}");
@@ -55,10 +54,10 @@ fn no_byte_of_a_busy_store_is_unexplained() {
 /// Bytes that are not a frame, and that no crash explains, are reported as unexplained, with their offset.
 #[test]
 fn corrupt_bytes_are_unexplained() {
-    let beach = Beach::wal_of(30);
+    let beach = TestDir::wal_of(30);
     let wal = beach.names(".wal").remove(0);
-    beach.corruption(&wal, |bytes| bytes[300..320].fill(0x55));
-    let ran = beach.run(BEACH, &["--db", "sand", "check", "--coverage", "--json"]);
+    beach.change(&wal, |bytes| bytes[300..320].fill(0x55));
+    let ran = beach.tool(BEACH, &["--db", "sand", "check", "--coverage", "--json"]);
     assert_eq!(ran.code, 3, "{}", ran.err);
     let findings = ran.of_kind("finding");
     let unexplained: Vec<_> = findings.iter().filter(|found| found["code"] == "BS009").collect();

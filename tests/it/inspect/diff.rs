@@ -6,9 +6,8 @@ use beachdb::Db;
 use serde_json::Value;
 
 use super::histories::{History, Pairs, bytes};
-use super::stores::{BEACH, Beach, ToolOutput};
 use crate::engine::history::Dice;
-use crate::support::by_tier;
+use crate::support::{BEACH, RunResult, TestDir, by_tier};
 
 /// Maps each key that differs to its values on the two sides.
 type Differences = BTreeMap<Vec<u8>, (Option<Vec<u8>>, Option<Vec<u8>>)>;
@@ -19,7 +18,7 @@ fn differences(a: &Pairs, b: &Pairs) -> Differences {
     keys.map(pair).filter(|(_, (a, b))| a != b).collect()
 }
 
-fn reported_differences(ran: &ToolOutput) -> Differences {
+fn reported_differences(ran: &RunResult) -> Differences {
     let one = |object: &Value| {
         let key = bytes(object, "key");
         Some(match object["t"].as_str() {
@@ -44,7 +43,7 @@ fn a_store_and_its_checkpoint_differ_as_their_models_do() {
         let history = History::of(seed);
         let run = |words: &[&str]| {
             let ran =
-                history.beach.run(BEACH, &[&["--json", "--enc", "hex", "diff"], words].concat());
+                history.beach.tool(BEACH, &[&["--json", "--enc", "hex", "diff"], words].concat());
             ran.assert_valid("diff");
             ran
         };
@@ -74,29 +73,29 @@ fn a_store_and_its_checkpoint_differ_as_their_models_do() {
 #[test]
 fn applying_the_diff_makes_the_stores_equal() {
     let history = History::of(51);
-    let ops = history.beach.run(BEACH, &["diff", "then", "sand", "--as-ops"]);
+    let ops = history.beach.tool(BEACH, &["diff", "then", "sand", "--as-ops"]);
     assert_eq!(ops.code, 1, "{}", ops.err);
-    let both = history.beach.run(BEACH, &["diff", "then", "sand", "--as-ops", "--json"]);
+    let both = history.beach.tool(BEACH, &["diff", "then", "sand", "--as-ops", "--json"]);
     assert_eq!((both.code, both.out.as_str()), (2, ""));
-    std::fs::write(history.beach.home().join("ops"), &ops.out).expect("the operations");
-    let applied = history.beach.run(BEACH, &["--db", "then", "apply", "ops", "--no-sync"]);
+    std::fs::write(history.beach.path("ops"), &ops.out).expect("the operations");
+    let applied = history.beach.tool(BEACH, &["--db", "then", "apply", "ops", "--no-sync"]);
     assert_eq!(applied.code, 0, "{}", applied.err);
-    let after = history.beach.run(BEACH, &["diff", "then", "sand"]);
+    let after = history.beach.tool(BEACH, &["diff", "then", "sand"]);
     assert_eq!((after.code, after.out.as_str()), (0, ""), "{}", after.err);
 }
 
 /// The text output suits `grep`: each line has a sign, a key, a tab, and one value or both.
 #[test]
 fn a_line_begins_with_its_sign() {
-    let beach = Beach::new();
+    let beach = TestDir::sand();
     for (name, pairs) in [("a", [("k", "1"), ("gone", "x")]), ("b", [("k", "2"), ("new", "y\t")])] {
-        let db = Db::open(beach.home().join(name)).expect("open");
+        let db = Db::open(beach.root().join(name)).expect("open");
         for (key, value) in pairs {
             db.put(key, value).expect("put");
         }
         db.close().expect("close");
     }
-    let ran = beach.run(BEACH, &["diff", "a", "b"]);
+    let ran = beach.tool(BEACH, &["diff", "a", "b"]);
     assert_eq!(ran.code, 1, "{}", ran.err);
     assert_eq!(ran.out, "- gone\tx\n~ k\t1 -> 2\n+ new\ty\\t\n");
 }
@@ -105,8 +104,8 @@ fn a_line_begins_with_its_sign() {
 /// that SSTable. An SSTable can also be compared with a store.
 #[test]
 fn tables_are_compared_by_themselves() {
-    let beach = Beach::new();
-    let db = Db::open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = Db::open(beach.db()).expect("open");
     for (key, value) in [("a", "1"), ("b", "1"), ("c", "1")] {
         db.put(key, value).expect("put");
     }
@@ -120,37 +119,34 @@ fn tables_are_compared_by_themselves() {
     let tables: Vec<String> =
         beach.names(".sst").into_iter().map(|name| format!("sand/{name}")).collect();
     assert_eq!(tables.len(), 2);
-    let ran = beach.run(BEACH, &["diff", &tables[0], &tables[1]]);
+    let ran = beach.tool(BEACH, &["diff", &tables[0], &tables[1]]);
     assert_eq!((ran.code, ran.out.as_str()), (1, "- a\t1\n~ b\t1 -> 2\n"), "{}", ran.err);
-    let ran = beach.run(BEACH, &["diff", &tables[1], "sand"]);
+    let ran = beach.tool(BEACH, &["diff", &tables[1], "sand"]);
     assert_eq!((ran.code, ran.out.as_str()), (0, ""), "{}", ran.err);
-    let wrong = beach.run(BEACH, &["diff", "sand/CURRENT", "sand"]);
+    let wrong = beach.tool(BEACH, &["diff", "sand/CURRENT", "sand"]);
     assert_eq!(wrong.code, 5, "{}", wrong.err);
-    assert_eq!(beach.run(BEACH, &["diff", "sand", "nowhere"]).code, 5);
+    assert_eq!(beach.tool(BEACH, &["diff", "sand", "nowhere"]).code, 5);
 }
 
 /// Corrupt data counts as absent, and the exit status shows that the result is unreliable.
 #[test]
 fn corruption_is_reported_on_either_side() {
     let mut rng = Dice::new(7, 0);
-    let beach = Beach::busy();
-    Db::open(beach.store())
-        .expect("open")
-        .checkpoint(beach.home().join("then"))
-        .expect("checkpoint");
+    let beach = TestDir::busy();
+    Db::open(beach.db()).expect("open").checkpoint(beach.path("then")).expect("checkpoint");
     let names = beach.names(".sst");
     let table = &names[rng.below(names.len() as u64) as usize];
     // The checkpoint shares its SSTables through hard links, so copy the file before corrupting it.
-    let whole = std::fs::read(beach.path(table)).expect("the table");
-    std::fs::remove_file(beach.path(table)).expect("remove");
-    std::fs::write(beach.path(table), whole).expect("write");
-    beach.corruption(table, |bytes| bytes[9] ^= 0x10);
+    let whole = std::fs::read(beach.db_path(table)).expect("the table");
+    std::fs::remove_file(beach.db_path(table)).expect("remove");
+    std::fs::write(beach.db_path(table), whole).expect("write");
+    beach.change(table, |bytes| bytes[9] ^= 0x10);
     for words in [["diff", "sand", "then"], ["diff", "then", "sand"]] {
-        let ran = beach.run(BEACH, &[&["--json"], &words[..]].concat());
+        let ran = beach.tool(BEACH, &[&["--json"], &words[..]].concat());
         ran.assert_valid("diff");
         assert_eq!(ran.code, 3, "{}", ran.err);
         assert_eq!(ran.of_kind("finding").len(), 1);
-        let text = beach.run(BEACH, &words);
+        let text = beach.tool(BEACH, &words);
         assert!(text.code == 3 && text.err.contains("BT005") && !text.out.contains("BT005"));
     }
 }

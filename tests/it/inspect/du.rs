@@ -6,16 +6,15 @@ use std::fs;
 use serde_json::Value;
 
 use super::histories::{History, bytes, size_of};
-use super::stores::{BEACH, Beach, ToolOutput};
-use crate::support::by_tier;
+use crate::support::{BEACH, RunResult, TestDir, by_tier};
 
-fn du(beach: &Beach, words: &[&str]) -> ToolOutput {
-    let ran = beach.run(BEACH, &[&["--db", "sand", "--json", "du"], words].concat());
+fn du(beach: &TestDir, words: &[&str]) -> RunResult {
+    let ran = beach.tool(BEACH, &[&["--db", "sand", "--json", "du"], words].concat());
     ran.assert_valid("du");
     ran
 }
 
-fn sum(ran: &ToolOutput, reason: &str, field: &str) -> u64 {
+fn sum(ran: &RunResult, reason: &str, field: &str) -> u64 {
     let uses = ran.of_kind("use");
     let found = uses.iter().find(|it| it["reason"] == reason).expect("the reason");
     found[field].as_u64().expect("a number")
@@ -32,19 +31,19 @@ fn the_reasons_add_up_to_the_directory() {
     for seed in 20..by_tier(21, 26) {
         let history = History::of(seed);
         let beach = &history.beach;
-        let versions = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
+        let versions = beach.tool(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
         let versions = versions.of_kind("found");
-        fs::write(beach.path("notes.txt"), "not ours").expect("a file");
-        fs::write(beach.path("000999.sst"), "an orphan").expect("a file");
+        fs::write(beach.db_path("notes.txt"), "not ours").expect("a file");
+        fs::write(beach.db_path("000999.sst"), "an orphan").expect("a file");
 
         let ran = du(beach, &[]);
         assert_eq!(ran.code, 0, "{}", ran.err);
 
         let summary = &ran.of_kind("summary")[0];
         let total: u64 = ran.of_kind("use").iter().map(|it| number(it, "bytes")).sum();
-        assert_eq!(total, size_of(&beach.store()), "seed {seed}");
+        assert_eq!(total, size_of(&beach.db()), "seed {seed}");
         assert_eq!(number(summary, "bytes"), total);
-        let files = fs::read_dir(beach.store()).expect("the store").count() as u64;
+        let files = fs::read_dir(beach.db()).expect("the store").count() as u64;
         assert_eq!(number(summary, "files"), files);
 
         assert_eq!((sum(&ran, "unknown", "bytes"), sum(&ran, "orphans", "bytes")), (8, 9));
@@ -90,7 +89,7 @@ fn prefixes_are_summed_up() {
     assert_eq!(sums("shadowed_bytes"), shadowed);
 
     let text =
-        history.beach.run(BEACH, &["--db", "sand", "--enc", "hex", "du", "--by-prefix", "1"]);
+        history.beach.tool(BEACH, &["--db", "sand", "--enc", "hex", "du", "--by-prefix", "1"]);
     let lines: Vec<&str> = text.out.lines().collect();
     assert!(lines[0].starts_with("live\tbytes\t") && lines[0].ends_with("\tprefix"));
     let last: Vec<&str> =
@@ -102,26 +101,26 @@ fn prefixes_are_summed_up() {
 /// right.
 #[test]
 fn corrupt_bytes_are_counted_as_corrupt() {
-    let beach = Beach::busy();
+    let beach = TestDir::busy();
     let tables = beach.names(".sst");
-    beach.corruption(&tables[0], |bytes| bytes[12] ^= 1);
+    beach.change(&tables[0], |bytes| bytes[12] ^= 1);
     let ran = du(&beach, &[]);
     assert_eq!(ran.code, 3, "{}", ran.err);
     assert_eq!(ran.of_kind("finding")[0]["code"], "BT005");
     let block = number(&ran.of_kind("finding")[0], "size");
     assert_eq!(sum(&ran, "damaged", "bytes"), block);
-    assert_eq!(number(&ran.of_kind("summary")[0], "bytes"), size_of(&beach.store()));
-    beach.corruption(&tables[0], |bytes| bytes.truncate(100));
+    assert_eq!(number(&ran.of_kind("summary")[0], "bytes"), size_of(&beach.db()));
+    beach.change(&tables[0], |bytes| bytes.truncate(100));
     let ran = du(&beach, &[]);
     assert_eq!((ran.code, sum(&ran, "damaged", "bytes")), (3, 100), "{}", ran.out);
-    assert_eq!(number(&ran.of_kind("summary")[0], "bytes"), size_of(&beach.store()));
+    assert_eq!(number(&ran.of_kind("summary")[0], "bytes"), size_of(&beach.db()));
 }
 
 /// The text output ends with the total.
 #[test]
 fn the_table_ends_with_all_files() {
-    let beach = Beach::busy();
-    let ran = beach.run(BEACH, &["--db", "sand", "du"]);
+    let beach = TestDir::busy();
+    let ran = beach.tool(BEACH, &["--db", "sand", "du"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
     let last = ran.out.lines().take_while(|line| !line.is_empty()).last().expect("a line");
     assert!(last.starts_with("all files") && last.ends_with("100.0"), "{last}");

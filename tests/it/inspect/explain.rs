@@ -3,24 +3,25 @@
 use beachdb::{Db, SeqNo, TraceOutcome, TraceStep, ValueKind};
 
 use super::histories::{History, KEYS, key};
-use super::stores::{BEACH, Beach, SST};
-use crate::support::by_tier;
+use super::stores::SST;
+use crate::support::{BEACH, TestDir, by_tier};
 
 /// Every code has its own page, and the JSON of both the list and the pages matches the schema.
 #[test]
 fn every_code_is_explained() {
-    let beach = Beach::new();
-    let list = beach.run(BEACH, &["explain", "--json"]);
+    let beach = TestDir::sand();
+    let list = beach.tool(BEACH, &["explain", "--json"]);
     assert_eq!(list.code, 0, "{}", list.err);
     list.assert_valid("explain");
     let codes = list.of_kind("code");
     assert_eq!(codes.len(), beachdb::inspect::Code::ALL.len());
     for code in codes {
-        let page = beach.run(BEACH, &["explain", code["code"].as_str().expect("a code"), "--json"]);
+        let page =
+            beach.tool(BEACH, &["explain", code["code"].as_str().expect("a code"), "--json"]);
         page.assert_valid("explain");
         assert!(page.of_kind("code")[0]["page"].as_str().expect("a page").len() > 80, "{code}");
     }
-    let unknown = beach.run(BEACH, &["explain", "BX999"]);
+    let unknown = beach.tool(BEACH, &["explain", "BX999"]);
     assert_eq!((unknown.code, unknown.out.as_str()), (2, ""));
     assert!(unknown.err.contains("beach explain"), "{}", unknown.err);
 }
@@ -32,7 +33,7 @@ fn a_traced_get_returns_the_same_as_a_plain_get() {
     let (mut positives, mut negatives, mut cached) = (0, 0, 0);
     for seed in 60..by_tier(62, 66) {
         let history = History::of(seed);
-        let db = Db::open_read_only(history.beach.store()).expect("open");
+        let db = Db::open_read_only(history.beach.db()).expect("open");
         for n in (0..KEYS + 20).chain(0..KEYS) {
             let key = key(n);
             let (trace, value) = db.get_traced(&key);
@@ -68,8 +69,8 @@ fn a_traced_get_returns_the_same_as_a_plain_get() {
 /// read equal the sizes of the parts that were needed.
 #[test]
 fn each_step_has_its_reason() {
-    let beach = Beach::new();
-    let db = Db::open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = Db::open(beach.db()).expect("open");
     for keys in [&["a", "m", "z"][..], &["b", "y"], &["p", "q"]] {
         for key in keys {
             db.put(key, "sand").expect("put");
@@ -121,16 +122,16 @@ fn each_step_has_its_reason() {
 /// Checks both outputs for a key in the oldest of three SSTables. The steps must name the tables from the newest to
 /// the oldest, and `beach-sstDump` must find the reported version in the last one only.
 fn assert_steps_name_their_tables() {
-    let beach = Beach::new();
-    let db = Db::open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = Db::open(beach.db()).expect("open");
     for keys in [["a", "m"], ["b", "y"], ["p", "q"]] {
         for key in keys {
             db.put(key, "sand").expect("put");
         }
         db.flush().expect("flush");
     }
-    let json = beach.run(BEACH, &["--db", "sand", "explain", "get", "m", "--json"]);
-    let text = beach.run(BEACH, &["--db", "sand", "explain", "get", "m"]);
+    let json = beach.tool(BEACH, &["--db", "sand", "explain", "get", "m", "--json"]);
+    let text = beach.tool(BEACH, &["--db", "sand", "explain", "get", "m"]);
     let (steps, tables) = (json.of_kind("step"), beach.names(".sst"));
     let outcomes: Vec<_> = steps.iter().map(|step| &step["outcome"]).collect();
     assert_eq!(outcomes, ["absent", "out_of_range", "filter_negative", "found"]);
@@ -139,7 +140,7 @@ fn assert_steps_name_their_tables() {
     for ((step, line), table) in steps[1..].iter().zip(lines).zip(tables.iter().rev()) {
         let path = format!("sand/{table}");
         assert!(step["path"] == path && line.contains(table), "{table}: {step}, {line}");
-        let versions = beach.run(SST, &["get", &path, "m", "--json"]).of_kind("version");
+        let versions = beach.tool(SST, &["get", &path, "m", "--json"]).of_kind("version");
         assert_eq!(versions.first().map(|it| &it["seqno"]), step.get("seqno"), "{step}");
     }
 }
@@ -148,21 +149,21 @@ fn assert_steps_name_their_tables() {
 #[test]
 fn a_get_is_explained() {
     assert_steps_name_their_tables();
-    let beach = Beach::busy();
+    let beach = TestDir::busy();
     for (key, code) in [("tide", 0), ("key001", 0), ("nothing", 1), ("key005", 1)] {
-        let ran = beach.run(BEACH, &["--db", "sand", "explain", "get", key, "--json"]);
+        let ran = beach.tool(BEACH, &["--db", "sand", "explain", "get", key, "--json"]);
         assert_eq!(ran.code, code, "{}", ran.err);
         ran.assert_valid("explain-get");
         assert_eq!(ran.of_kind("summary")[0]["found"], code == 0);
         assert_eq!(ran.of_kind("step")[0]["where"], "memtable");
-        let text = beach.run(BEACH, &["--db", "sand", "explain", "get", key]);
+        let text = beach.tool(BEACH, &["--db", "sand", "explain", "get", key]);
         assert_eq!(text.code, code);
         assert_eq!(text.out.lines().count(), ran.of_kind("step").len() + 2, "{}", text.out);
     }
     for table in beach.names(".sst") {
-        beach.corruption(&table, |bytes| bytes[9] ^= 1);
+        beach.change(&table, |bytes| bytes[9] ^= 1);
     }
-    let ran = beach.run(BEACH, &["--db", "sand", "explain", "get", "key000", "--json"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "explain", "get", "key000", "--json"]);
     assert_eq!(ran.code, 3, "{}", ran.err);
     let last = ran.out.lines().last().expect("the steps that led there");
     assert!(last.contains("\"failed\"") && ran.err.contains(".sst@0x0"), "{last} {}", ran.err);

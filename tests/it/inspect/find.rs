@@ -14,14 +14,13 @@ use beachdb::{Db, Durability, Error, Options, SeqNo, WriteBatch};
 use serde_json::Value;
 
 use super::histories::{History, KEYS, bytes, key};
-use super::stores::{BEACH, Beach};
-use crate::support::by_tier;
+use crate::support::{BEACH, TestDir, by_tier};
 
 /// Reads each file of the store separately, and returns every version as its key, sequence number
 /// and file name. A version in a WAL is included only if no SSTable has it.
-fn versions_in_files(beach: &Beach) -> BTreeSet<(Vec<u8>, u64, String)> {
+fn versions_in_files(beach: &TestDir) -> BTreeSet<(Vec<u8>, u64, String)> {
     let mut versions = BTreeSet::new();
-    let open = |name: &str| OsVfs.open(&beach.path(name), Access::Read).expect("open");
+    let open = |name: &str| OsVfs.open(&beach.db_path(name), Access::Read).expect("open");
     for name in beach.names(".sst") {
         read_table::<Error>(&*open(&name), true, &mut |item| {
             if let TableItem::Entry(entry) = item {
@@ -61,7 +60,7 @@ fn every_version_is_found_in_its_file() {
     let mut shadowed = 0;
     for seed in 0..by_tier(2, 6) {
         let history = History::of(seed);
-        let ran = history.beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
+        let ran = history.beach.tool(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
         assert_eq!(ran.code, 0, "{}", ran.err);
         ran.assert_valid("find");
 
@@ -105,7 +104,7 @@ fn a_search_for_one_key_agrees_with_a_search_for_all() {
     let run = |words: &[&str]| {
         history
             .beach
-            .run(BEACH, &[&["--db", "sand", "--json", "--enc", "hex", "find"], words].concat())
+            .tool(BEACH, &[&["--db", "sand", "--json", "--enc", "hex", "find"], words].concat())
     };
     let all = run(&["--prefix", ""]).of_kind("found");
     for n in (0..KEYS).step_by(7) {
@@ -119,14 +118,14 @@ fn a_search_for_one_key_agrees_with_a_search_for_all() {
     let expected = all.iter().filter(|it| bytes(it, "key").starts_with(b"beach0")).count();
     assert!(expected > 0 && prefix.len() == expected);
     assert_eq!(run(&["00"]).code, 1);
-    assert_eq!(history.beach.run(BEACH, &["--db", "sand", "find", ""]).code, 1);
+    assert_eq!(history.beach.tool(BEACH, &["--db", "sand", "find", ""]).code, 1);
 }
 
 /// The text output has one line per version, with its kind, size, status and location.
 #[test]
 fn each_line_has_the_location_of_its_version() {
-    let beach = Beach::busy();
-    let ran = beach.run(BEACH, &["--db", "sand", "find", "tide"]);
+    let beach = TestDir::busy();
+    let ran = beach.tool(BEACH, &["--db", "sand", "find", "tide"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
     let lines: Vec<&str> = ran.out.lines().collect();
     assert_eq!(lines.len(), 2, "{}", ran.out);
@@ -138,7 +137,7 @@ fn each_line_has_the_location_of_its_version() {
         "{}",
         lines[1]
     );
-    let old = beach.run(BEACH, &["--db", "sand", "find", "key005"]);
+    let old = beach.tool(BEACH, &["--db", "sand", "find", "key005"]);
     assert!(old.out.contains("\tDEL\t") && old.out.contains(".sst L"), "{}", old.out);
     assert!(old.out.contains("compaction, job ") || old.out.contains("flush, job "), "{}", old.out);
 }
@@ -150,10 +149,10 @@ fn a_corrupt_block_is_reported_and_the_rest_is_found() {
     let history = History::of(0);
     let beach = &history.beach;
     let table = beach.names(".sst").pop().expect("a table");
-    let whole = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
+    let whole = beach.tool(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
 
-    beach.corruption(&table, |bytes| bytes[20] ^= 4);
-    let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
+    beach.change(&table, |bytes| bytes[20] ^= 4);
+    let ran = beach.tool(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
     assert_eq!(ran.code, 3, "{}", ran.err);
     ran.assert_valid("find");
 
@@ -171,7 +170,7 @@ fn a_corrupt_block_is_reported_and_the_rest_is_found() {
         assert!(file_name(version) == table && first <= key && key <= last, "{version}");
     }
 
-    let text = beach.run(BEACH, &["--db", "sand", "find", "--prefix", ""]);
+    let text = beach.tool(BEACH, &["--db", "sand", "find", "--prefix", ""]);
     assert_eq!((text.code, text.out.lines().count()), (3, found.len()));
     assert!(text.err.contains("BT005"), "{}", text.err);
 }
@@ -186,9 +185,9 @@ fn locations(found: &[Value]) -> BTreeSet<(String, u64, u64)> {
 }
 
 /// Creates a store with one SSTable, and returns it with the SSTable's name.
-fn one_table() -> (Beach, String) {
-    let beach = Beach::new();
-    let db = Db::open(beach.store()).expect("open");
+fn one_table() -> (TestDir, String) {
+    let beach = TestDir::sand();
+    let db = Db::open(beach.db()).expect("open");
     for n in 0..50 {
         db.put(format!("key{n:02}"), "sand").expect("put");
     }
@@ -199,10 +198,10 @@ fn one_table() -> (Beach, String) {
 }
 
 /// Overwrites the bits of the Bloom filter with zeros. Corrects its checksum if `sealed` is set.
-fn empty_filter(beach: &Beach, table: &str, sealed: bool) {
-    let file = OsVfs.open(&beach.path(table), Access::Read).expect("open");
+fn empty_filter(beach: &TestDir, table: &str, sealed: bool) {
+    let file = OsVfs.open(&beach.db_path(table), Access::Read).expect("open");
     let (footer, _) = read_footer(&*file).expect("a footer");
-    beach.corruption(table, |bytes| {
+    beach.change(table, |bytes| {
         let (start, size) = (footer.filter.offset as usize, footer.filter.size as usize);
         let mut content = bytes[start..start + size - 12].to_vec();
         content[8..].fill(0);
@@ -221,16 +220,16 @@ fn empty_filter(beach: &Beach, table: &str, sealed: bool) {
 fn find_does_not_trust_the_bloom_filter() {
     let (beach, table) = one_table();
     empty_filter(&beach, &table, false);
-    let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "key07"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "--json", "find", "key07"]);
     assert_eq!((ran.code, &ran.of_kind("finding")[0]["code"]), (3, &"BT003".into()), "{}", ran.err);
     assert_eq!(ran.of_kind("found").len(), 1);
     let (beach, table) = one_table();
     empty_filter(&beach, &table, true);
-    let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "key07"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "--json", "find", "key07"]);
     ran.assert_valid("find");
     assert_eq!((ran.code, &ran.of_kind("finding")[0]["code"]), (3, &"BT009".into()), "{}", ran.err);
     assert_eq!(ran.of_kind("found")[0]["fate"], "hidden");
-    let get = |keys: &[&str]| beach.run(BEACH, &[&["--db", "sand", "get"], keys].concat()).code;
+    let get = |keys: &[&str]| beach.tool(BEACH, &[&["--db", "sand", "get"], keys].concat()).code;
     assert_eq!((get(&["key07"; 21]), get(&["key07"; 20])), (1, 0));
 }
 
@@ -238,11 +237,11 @@ fn find_does_not_trust_the_bloom_filter() {
 #[test]
 fn a_corrupt_footer_hides_nothing() {
     let (beach, table) = one_table();
-    beach.corruption(&table, |bytes| {
+    beach.change(&table, |bytes| {
         let end = bytes.len();
         bytes[end - 30..end].fill(0xaa);
     });
-    let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", "key"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "--json", "find", "--prefix", "key"]);
     assert_eq!((ran.code, &ran.of_kind("finding")[0]["code"]), (3, &"BT001".into()), "{}", ran.err);
     assert_eq!(ran.of_kind("found").len(), 50);
 }
@@ -251,8 +250,8 @@ fn a_corrupt_footer_hides_nothing() {
 #[test]
 fn orphans_are_shown_as_dead() {
     let (beach, table) = one_table();
-    fs::copy(beach.path(&table), beach.path("000099.sst")).expect("copy");
-    let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "key07"]);
+    fs::copy(beach.db_path(&table), beach.db_path("000099.sst")).expect("copy");
+    let ran = beach.tool(BEACH, &["--db", "sand", "--json", "find", "key07"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
     ran.assert_valid("find");
     let found = ran.of_kind("found");
@@ -267,8 +266,8 @@ fn orphans_are_shown_as_dead() {
 /// records are shown as dead, and recovery ignores them too.
 #[test]
 fn records_after_a_torn_tail_are_dead() {
-    let beach = Beach::new();
-    let db = Db::open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = Db::open(beach.db()).expect("open");
     for n in 0..6 {
         let mut batch = WriteBatch::new();
         batch.put("tide", format!("height {n}").repeat(300));
@@ -277,14 +276,14 @@ fn records_after_a_torn_tail_are_dead() {
     drop(db);
 
     let wal = beach.names(".wal").pop().expect("a log");
-    let find = || beach.run(BEACH, &["--db", "sand", "--json", "find", "tide"]);
+    let find = || beach.tool(BEACH, &["--db", "sand", "--json", "find", "tide"]);
     let whole = find().of_kind("found");
     assert!(whole.len() == 6 && whole[0]["fate"] == "returned");
 
     let hole = &whole[2];
     let number = |name: &str| hole[name].as_u64().expect("a number") as usize;
     let (start, size) = (number("offset"), number("size"));
-    beach.corruption(&wal, |bytes| bytes[start..start + size].fill(0));
+    beach.change(&wal, |bytes| bytes[start..start + size].fill(0));
 
     let ran = find();
     ran.assert_valid("find");
@@ -294,7 +293,7 @@ fn records_after_a_torn_tail_are_dead() {
     assert_eq!(fates, ["dead", "dead", "returned", "shadowed", "shadowed"]);
     assert_eq!(ran.of_kind("found")[0]["dead"], "behind_tail");
 
-    let value = Db::open_read_only(beach.store()).expect("open").get("tide").expect("get");
+    let value = Db::open_read_only(beach.db()).expect("open").get("tide").expect("get");
     assert_eq!(value.as_deref(), Some("height 2".repeat(300).as_bytes()));
 }
 
@@ -303,9 +302,9 @@ fn records_after_a_torn_tail_are_dead() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_concurrent_writer_does_not_disturb_the_tools() {
-    let beach = Beach::new();
+    let beach = TestDir::sand();
     let options = Options::new().memtable_size(8 << 10).log_size(4 << 10).table_size(4 << 10);
-    let db = options.open(beach.store()).expect("open");
+    let db = options.open(beach.db()).expect("open");
     db.put("anchor", "0").expect("put");
 
     // The writer's work beside each command is limited. A slow command would otherwise give the next
@@ -331,7 +330,7 @@ fn a_concurrent_writer_does_not_disturb_the_tools() {
             let is_done = AtomicBool::new(false);
             let ran = std::thread::scope(|scope| {
                 scope.spawn(|| write_until(&is_done));
-                let ran = beach.run(BEACH, &[&["--db", "sand", "--json"], words].concat());
+                let ran = beach.tool(BEACH, &[&["--db", "sand", "--json"], words].concat());
                 is_done.store(true, Ordering::Relaxed);
                 ran
             });
@@ -348,14 +347,14 @@ fn a_concurrent_writer_does_not_disturb_the_tools() {
 /// internal keys are not among the prefixes that `du` lists.
 #[test]
 fn a_missing_keyspace_is_reported() {
-    let beach = Beach::new();
+    let beach = TestDir::sand();
     for keyspace in ["audit", "prices"] {
-        assert_eq!(beach.run(BEACH, &["--db", "sand", "--in", keyspace, "put", "a", "1"]).code, 0);
+        assert_eq!(beach.tool(BEACH, &["--db", "sand", "--in", keyspace, "put", "a", "1"]).code, 0);
     }
-    let ran = beach.run(BEACH, &["--db", "sand", "--in", "audti", "find", "a"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "--in", "audti", "find", "a"]);
     assert_eq!((ran.code, ran.out.as_str()), (2, ""));
     assert_eq!(ran.err, "error: the store has no keyspace audti; the nearest name is audit\n");
-    let ran = beach.run(BEACH, &["--db", "sand", "du", "--by-prefix", "5"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "du", "--by-prefix", "5"]);
     let rows = ran.out.lines().skip(1).filter_map(|line| line.split('\t').next_back());
     assert_eq!(rows.collect::<Vec<_>>(), ["[audit] a", "[prices] a"], "{}", ran.out);
 }

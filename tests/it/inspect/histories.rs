@@ -5,15 +5,15 @@ use std::path::Path;
 
 use beachdb::{Compression, Db, Durability, Options, SeqNo, Strategy, WriteBatch};
 
-use super::stores::Beach;
 use crate::engine::history::Dice;
+use crate::support::TestDir;
 
 /// Keys and their values.
 pub(super) type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A closed store, and all operations that were applied to it.
 pub(super) struct History {
-    pub(super) beach: Beach,
+    pub(super) beach: TestDir,
     /// The live pairs.
     pub(super) pairs: Pairs,
     /// Every operation: its key, and the new value or `None` for a delete.
@@ -54,11 +54,11 @@ impl History {
     /// Runs a few hundred operations, with flushes, compactions and reopens in between. At a random
     /// step, creates a checkpoint in the directory `then`, next to the store.
     pub(super) fn of(seed: u64) -> History {
-        let beach = Beach::new();
+        let beach = TestDir::sand();
         let mut history =
             History { beach, pairs: Pairs::new(), ops: BTreeMap::new(), then: Pairs::new() };
         let mut rng = Dice::new(seed, 0);
-        let mut db = options(seed).open(history.beach.store()).expect("open");
+        let mut db = options(seed).open(history.beach.db()).expect("open");
 
         let steps = 250 + rng.below(250);
         let checkpoint = rng.below(steps);
@@ -68,13 +68,13 @@ impl History {
                 3 => db.compact::<&[u8], _>(..).expect("compact"),
                 4 | 5 => {
                     db.close().expect("close");
-                    db = options(seed).open(history.beach.store()).expect("open");
+                    db = options(seed).open(history.beach.db()).expect("open");
                 }
                 _ => history.write(&db, &mut rng),
             }
 
             if step == checkpoint {
-                db.checkpoint(history.beach.home().join("then")).expect("checkpoint");
+                db.checkpoint(history.beach.path("then")).expect("checkpoint");
                 history.then = history.pairs.clone();
             }
         }

@@ -19,9 +19,9 @@ use beachdb::inspect::{Code, Finding, live_files};
 use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Durability, Error, Options, WriteBatch};
 
-use super::stores::{BEACH, Beach, MANIFEST, SST, WAL};
+use super::stores::{MANIFEST, SST, WAL};
 use crate::engine::history::Dice;
-use crate::support::by_tier;
+use crate::support::{BEACH, TestDir, by_tier};
 
 /// How many times to open the store while the writer is active.
 fn openings() -> u64 {
@@ -191,8 +191,8 @@ const TOOLS: [(&str, &[&str]); 6] = [
 /// tool reports corruption, and none gives up because files changed.
 #[test]
 fn there_is_no_false_alarm_beside_a_busy_writer() {
-    let beach = Beach::new();
-    let (dir, over) = (beach.store(), AtomicBool::new(false));
+    let beach = TestDir::sand();
+    let (dir, over) = (beach.db(), AtomicBool::new(false));
     drop(Db::open(&dir).expect("a store"));
     let openings = openings();
 
@@ -216,7 +216,7 @@ fn there_is_no_false_alarm_beside_a_busy_writer() {
 
                 if n % 25 == 7 {
                     let (tool, words) = TOOLS[(n / 25) as usize % TOOLS.len()];
-                    let ran = beach.run(tool, words);
+                    let ran = beach.tool(tool, words);
                     assert_eq!(ran.code, 0, "{tool} {words:?}: {}{}", ran.out, ran.err);
                 }
             }
@@ -310,8 +310,8 @@ const INSPECTING: &[(&str, &str)] = &[
 ];
 
 /// The commands that a tool's help lists.
-fn commands(beach: &Beach, tool: &str) -> BTreeSet<String> {
-    let help = beach.run(tool, &["--help"]).out;
+fn commands(beach: &TestDir, tool: &str) -> BTreeSet<String> {
+    let help = beach.tool(tool, &["--help"]).out;
     crate::cli::help::listed_commands(&help).into_iter().map(str::to_owned).collect()
 }
 
@@ -333,9 +333,9 @@ fn dir_state(dir: &Path) -> BTreeMap<String, (Vec<u8>, [i64; 6])> {
 
 /// Runs all commands of [`INSPECTING`], and asserts that none changes the store. Returns how many
 /// ran.
-fn run_inspecting_commands(beach: &Beach, has_writer: bool) -> usize {
+fn run_inspecting_commands(beach: &TestDir, has_writer: bool) -> usize {
     let file = |part: &str| format!("sand/{}", beach.names(part).first().expect("a file"));
-    let before = dir_state(&beach.store());
+    let before = dir_state(&beach.db());
     let mut ran = 0;
     for (tool, line) in INSPECTING {
         let first = line.split(' ').next().unwrap_or_default();
@@ -345,14 +345,14 @@ fn run_inspecting_commands(beach: &Beach, has_writer: bool) -> usize {
         }
         let line = line.replace("LOG", &file(".wal")).replace("TABLE", &file(".sst"));
         let words: Vec<&str> = line.split(' ').collect();
-        let run = beach.run(tool, &words);
+        let run = beach.tool(tool, &words);
         if run.err.contains("not there yet") {
             continue;
         }
         // A repaired copy would lack the writer's later writes.
         let statuses = if has_writer && line.contains("repair -o") { 4..=4 } else { 0..=1 };
         assert!(statuses.contains(&run.code), "{tool} {line}: {} {}", run.code, run.err);
-        assert_eq!(dir_state(&beach.store()), before, "{tool} {line} changed something");
+        assert_eq!(dir_state(&beach.db()), before, "{tool} {line} changed something");
         ran += 1;
     }
     ran
@@ -364,8 +364,8 @@ fn run_inspecting_commands(beach: &Beach, has_writer: bool) -> usize {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn inspection_changes_nothing_and_needs_no_lock() {
-    let beach = Beach::busy();
-    let writer = Db::open(beach.store()).expect("a writer");
+    let beach = TestDir::busy();
+    let writer = Db::open(beach.db()).expect("a writer");
     writer.put("key001", "newest").expect("put");
     let ran = run_inspecting_commands(&beach, true);
     assert!(ran >= 20, "only {ran} commands ran");
@@ -374,13 +374,13 @@ fn inspection_changes_nothing_and_needs_no_lock() {
     let allow = |mode| {
         for name in beach.names("") {
             let file = fs::Permissions::from_mode(mode & 0o666);
-            fs::set_permissions(beach.path(&name), file).expect("permissions");
+            fs::set_permissions(beach.db_path(&name), file).expect("permissions");
         }
         let dir = fs::Permissions::from_mode(mode);
-        fs::set_permissions(beach.store(), dir).expect("permissions");
+        fs::set_permissions(beach.db(), dir).expect("permissions");
     };
     for name in ["repaired", "salvaged.wal", "fixed.sst", "page.html"] {
-        let path = beach.home().join(name);
+        let path = beach.root().join(name);
         let _ = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     }
     allow(0o555);
@@ -392,7 +392,7 @@ fn inspection_changes_nothing_and_needs_no_lock() {
 /// Every command in the tools' help is in either `INSPECTING` or `NOT_INSPECTING`.
 #[test]
 fn every_inspecting_command_is_tested() {
-    let beach = Beach::new();
+    let beach = TestDir::sand();
     let mut seen = 0;
     for tool in [BEACH, WAL, SST, MANIFEST] {
         let tried: BTreeSet<&str> = INSPECTING
@@ -413,10 +413,10 @@ fn every_inspecting_command_is_tested() {
 /// An SSTable that is deleted after a view was taken can still be read completely through the view.
 #[test]
 fn files_of_a_view_stay_readable_after_deletion() {
-    let beach = Beach::busy();
-    let view = StoreView::take(&OsVfs, &beach.store()).expect("a view");
+    let beach = TestDir::busy();
+    let view = StoreView::take(&OsVfs, &beach.db()).expect("a view");
     for name in beach.names(".sst") {
-        fs::remove_file(beach.path(&name)).expect("removed");
+        fs::remove_file(beach.db_path(&name)).expect("removed");
     }
     for table in &view.tables {
         let totals = read_table(&*table.file, false, &mut |_| Ok::<(), Error>(()));
@@ -424,7 +424,7 @@ fn files_of_a_view_stay_readable_after_deletion() {
         assert_eq!(totals.ok().map(|totals| totals.entries), entries);
     }
     assert!(!view.tables.is_empty());
-    let found = StoreView::take(&OsVfs, &beach.store()).expect("a view").findings;
+    let found = StoreView::take(&OsVfs, &beach.db()).expect("a view").findings;
     let missing = found.iter().filter(|found| found.code == Code::TableMissing).count();
     assert_eq!(missing, view.tables.len());
 }

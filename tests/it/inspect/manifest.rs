@@ -15,7 +15,8 @@ use beachdb::types::{FileNumber, Level, StoreId};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Options};
 
-use super::stores::{Beach, MANIFEST};
+use super::stores::MANIFEST;
+use crate::support::TestDir;
 
 /// Creates a store on the simulated disk whose history has flushes, compactions, moves, tombstones
 /// and manifest rollovers. The bytes are the same in every run.
@@ -61,11 +62,11 @@ fn write_round(db: &Db, random: &mut SplitMix64, round: u64) {
 }
 
 /// Copies the contents of a simulated disk to real files.
-fn on_disk(vfs: &SimVfs) -> Beach {
-    let beach = Beach::new();
-    fs::create_dir(beach.store()).expect("the directory");
+fn on_disk(vfs: &SimVfs) -> TestDir {
+    let beach = TestDir::sand();
+    fs::create_dir(beach.db()).expect("the directory");
     for (path, bytes) in vfs.dump() {
-        fs::write(beach.store().join(path.file_name().expect("a name")), bytes).expect("a file");
+        fs::write(beach.db().join(path.file_name().expect("a name")), bytes).expect("a file");
     }
     beach
 }
@@ -78,7 +79,7 @@ fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
     let beach = on_disk(&store_with_history(30, 4 << 10));
     assert!(beach.names("MANIFEST").len() >= 3, "{:?}", beach.names("MANIFEST"));
 
-    let all = beach.run(MANIFEST, &["--history", "--json", "sand"]);
+    let all = beach.tool(MANIFEST, &["--history", "--json", "sand"]);
     assert_eq!(all.code, 0, "{}", all.err);
     all.assert_valid("manifest");
     let edits = all.of_kind("edit");
@@ -103,7 +104,7 @@ fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
         }
 
         checked += 1;
-        let lsm = beach.run(MANIFEST, &["lsm", "--at", &at.to_string(), "sand", "--json"]);
+        let lsm = beach.tool(MANIFEST, &["lsm", "--at", &at.to_string(), "sand", "--json"]);
         assert_eq!(lsm.code, 0, "{}", lsm.err);
         lsm.assert_valid("manifest-lsm");
         let shown: std::collections::BTreeMap<_, _> = lsm
@@ -113,14 +114,14 @@ fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
             .collect();
         assert_eq!(shown, tree, "after edit {at}");
 
-        let plain = beach.run(MANIFEST, &["--at", &at.to_string(), "sand", "--json"]);
+        let plain = beach.tool(MANIFEST, &["--at", &at.to_string(), "sand", "--json"]);
         assert_eq!(plain.of_kind("table"), lsm.of_kind("table"));
         assert_eq!(plain.of_kind("edit").last().expect("edits")["edit"], at);
     }
 
     assert!(checked > 8, "{checked}");
 
-    let text = beach.run(MANIFEST, &["lsm", "sand"]);
+    let text = beach.tool(MANIFEST, &["lsm", "sand"]);
     assert!(text.out.starts_with(&format!("version after edit {last}, ")), "{}", text.out);
 }
 
@@ -129,8 +130,8 @@ fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
 #[test]
 fn the_history_of_a_file_links_compaction_inputs_and_outputs() {
     let beach = on_disk(&store_with_history(12, 4 << 10));
-    let edits = beach.run(MANIFEST, &["--history", "--json", "sand"]).of_kind("edit");
-    let live = beach.run(MANIFEST, &["lsm", "sand", "--json"]).of_kind("table");
+    let edits = beach.tool(MANIFEST, &["--history", "--json", "sand"]).of_kind("edit");
+    let live = beach.tool(MANIFEST, &["lsm", "sand", "--json"]).of_kind("table");
     let compaction = edits
         .iter()
         .find(|edit| edit["reason"] == "compaction" && edit["tables_added"].is_array())
@@ -138,7 +139,7 @@ fn the_history_of_a_file_links_compaction_inputs_and_outputs() {
     let input = &compaction["tables_removed"][0]["number"];
     let output = &compaction["tables_added"][0]["number"];
 
-    let story = beach.run(MANIFEST, &["file", &input.to_string(), "sand", "--json"]);
+    let story = beach.tool(MANIFEST, &["file", &input.to_string(), "sand", "--json"]);
     assert_eq!(story.code, 0, "{}", story.err);
     story.assert_valid("manifest-file");
     let events = story.of_kind("event");
@@ -149,16 +150,16 @@ fn the_history_of_a_file_links_compaction_inputs_and_outputs() {
     let made: Vec<_> = story.of_kind("descendant").iter().map(|it| it["number"].clone()).collect();
     assert!(made.contains(output), "{made:?}");
 
-    let story = beach.run(MANIFEST, &["file", &output.to_string(), "sand", "--json"]);
+    let story = beach.tool(MANIFEST, &["file", &output.to_string(), "sand", "--json"]);
     let made = &story.of_kind("event")[0];
     assert_eq!((&made["what"], &made["job"]), (&"made".into(), &compaction["job"]));
     assert!(made["from"].as_array().expect("inputs").contains(input), "{made}");
     let summary = &story.of_kind("summary")[0];
     assert_eq!(summary["live"], live.iter().any(|table| table["number"] == *output));
 
-    let wal = beach.run(MANIFEST, &["file", "000001.wal", "sand"]);
+    let wal = beach.tool(MANIFEST, &["file", "000001.wal", "sand"]);
     assert!(wal.out.contains("log begun") && wal.out.contains("log dropped"), "{}", wal.out);
-    let nobody = beach.run(MANIFEST, &["file", "999999", "sand"]);
+    let nobody = beach.tool(MANIFEST, &["file", "999999", "sand"]);
     assert_eq!((nobody.code, nobody.out.as_str()), (1, "file 999999: no edit names it\n"));
 }
 
@@ -168,12 +169,12 @@ fn the_history_of_a_file_links_compaction_inputs_and_outputs() {
 fn the_difference_of_two_edits_leads_from_one_to_the_other() {
     let beach = on_disk(&store_with_history(12, 4 << 10));
     let tables = |at: &str| {
-        let lsm = beach.run(MANIFEST, &["lsm", "--at", at, "sand", "--json"]);
+        let lsm = beach.tool(MANIFEST, &["lsm", "--at", at, "sand", "--json"]);
         let row = |table: &serde_json::Value| (table["number"].as_u64(), table["level"].as_u64());
         lsm.of_kind("table").iter().map(row).collect::<std::collections::BTreeMap<_, _>>()
     };
     let (mut before, after) = (tables("9"), tables("31"));
-    let diff = beach.run(MANIFEST, &["diff", "9", "31", "sand", "--json"]);
+    let diff = beach.tool(MANIFEST, &["diff", "9", "31", "sand", "--json"]);
     assert_eq!(diff.code, 1, "{}", diff.err);
     diff.assert_valid("manifest-diff");
     for change in diff.of_kind("change") {
@@ -186,16 +187,16 @@ fn the_difference_of_two_edits_leads_from_one_to_the_other() {
         }
     }
     assert_eq!(before, after);
-    assert_eq!(beach.run(MANIFEST, &["diff", "9", "9", "sand"]).code, 0);
-    assert_eq!(beach.run(MANIFEST, &["diff", "9", "99999", "sand"]).code, 2);
+    assert_eq!(beach.tool(MANIFEST, &["diff", "9", "9", "sand"]).code, 0);
+    assert_eq!(beach.tool(MANIFEST, &["diff", "9", "99999", "sand"]).code, 2);
 }
 
 /// The sums by reason and the sums by time both add up to the total, which matches the edits.
 #[test]
 fn the_sums_of_a_summary_add_up() {
     let beach = on_disk(&store_with_history(12, 4 << 10));
-    let edits = beach.run(MANIFEST, &["--history", "--json", "sand"]).of_kind("edit");
-    let ran = beach.run(MANIFEST, &["summarize", "sand", "--json"]);
+    let edits = beach.tool(MANIFEST, &["--history", "--json", "sand"]).of_kind("edit");
+    let ran = beach.tool(MANIFEST, &["summarize", "sand", "--json"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
     ran.assert_valid("manifest-summarize");
     let whole = &ran.of_kind("summary")[0];
@@ -211,7 +212,7 @@ fn the_sums_of_a_summary_add_up() {
     let total = ["flushed_bytes", "compacted_bytes_out"].map(|name| counters[name].as_u64());
     assert_eq!(whole["bytes_out"].as_u64(), Some(total[0].unwrap() + total[1].unwrap()));
     assert_eq!(whole["user_bytes"], counters["user_bytes"]);
-    let text = beach.run(MANIFEST, &["summarize", "sand"]);
+    let text = beach.tool(MANIFEST, &["summarize", "sand"]);
     assert!(text.out.contains("write amplification"), "{}", text.out);
 }
 
@@ -224,7 +225,7 @@ fn the_time_buckets_of_a_summary_suit_its_length() {
     let db = options.open("db").expect("open");
     beachdb::runtime::Runtime::sleep_us(&runtime, 53_000_000);
     db.put("a", "1").and_then(|_| db.flush()).and(db.close()).expect("a table");
-    let ran = on_disk(&vfs).run(MANIFEST, &["summarize", "sand", "--json"]);
+    let ran = on_disk(&vfs).tool(MANIFEST, &["summarize", "sand", "--json"]);
     assert_eq!(ran.of_kind("summary")[0]["bucket_ms"], 1000);
 }
 
@@ -235,10 +236,10 @@ fn gaps_in_the_history_are_reported() {
     let beach = on_disk(&store_with_history(40, 4 << 10));
     let names = beach.names("MANIFEST");
     assert!(names.len() >= 5, "{names:?}");
-    let before = beach.run(MANIFEST, &["lsm", "sand"]).out;
-    fs::remove_file(beach.path(&names[0])).expect("remove");
-    fs::remove_file(beach.path(&names[2])).expect("remove");
-    let lsm = beach.run(MANIFEST, &["lsm", "sand"]);
+    let before = beach.tool(MANIFEST, &["lsm", "sand"]).out;
+    fs::remove_file(beach.db_path(&names[0])).expect("remove");
+    fs::remove_file(beach.db_path(&names[2])).expect("remove");
+    let lsm = beach.tool(MANIFEST, &["lsm", "sand"]);
     assert_eq!((lsm.code, lsm.out), (0, before));
     assert!(lsm.err.contains("edits 1 to ") && lsm.err.contains("missing"), "{}", lsm.err);
     for (words, schema) in [
@@ -246,12 +247,12 @@ fn gaps_in_the_history_are_reported() {
         (&["summarize"], "manifest-summarize"),
         (&["file", "7"], "manifest-file"),
     ] {
-        let ran = beach.run(MANIFEST, &[words, &["sand", "--json"]].concat());
+        let ran = beach.tool(MANIFEST, &[words, &["sand", "--json"]].concat());
         ran.assert_valid(schema);
         let gaps = ran.of_kind("gap");
         assert_eq!((gaps.len(), &gaps[0]["first"]), (2, &1.into()), "{}", ran.out);
     }
-    let gone = beach.run(MANIFEST, &["lsm", "--at", "1", "sand"]);
+    let gone = beach.tool(MANIFEST, &["lsm", "--at", "1", "sand"]);
     assert_eq!(gone.code, 2, "{}", gone.err);
 }
 
@@ -261,11 +262,11 @@ fn an_older_manifest_that_was_cut_between_two_edits_is_reported() {
     for (lost_count, status, code) in [(1, 0, "BM011"), (2, 3, "BM007")] {
         let beach = on_disk(&store_with_history(40, 4 << 10));
         let oldest = beach.names("MANIFEST").remove(0);
-        let edits = beach.run(MANIFEST, &["--json", &format!("sand/{oldest}")]).of_kind("edit");
+        let edits = beach.tool(MANIFEST, &["--json", &format!("sand/{oldest}")]).of_kind("edit");
         let end = edits[edits.len() - lost_count]["offset"].as_u64().expect("an offset");
-        beach.corruption(&oldest, |bytes| bytes.truncate(end as usize));
+        beach.change(&oldest, |bytes| bytes.truncate(end as usize));
 
-        let ran = beach.run(MANIFEST, &["check", "sand"]);
+        let ran = beach.tool(MANIFEST, &["check", "sand"]);
         let line = ran.out.lines().find(|line| line.contains(&oldest));
         assert!(line.is_some_and(|line| line.starts_with(code)), "{}", ran.out);
         assert_eq!(ran.code, status, "{}", ran.out);
@@ -277,23 +278,23 @@ fn an_older_manifest_that_was_cut_between_two_edits_is_reported() {
 #[test]
 fn edits_that_a_rollover_discarded_are_ignored() {
     let beach = on_disk(&store_with_history(30, 4 << 10));
-    let history = |beach: &Beach| {
+    let history = |beach: &TestDir| {
         let all = [&["summarize", "sand"][..], &["lsm", "sand"], &["file", "7", "sand"]];
-        all.map(|words| beach.run(MANIFEST, words).out)
+        all.map(|words| beach.tool(MANIFEST, words).out)
     };
     let before = history(&beach);
     let names = beach.names("MANIFEST");
-    let whole = fs::read(beach.path(&names[1])).expect("a manifest");
-    let last = beach.run(MANIFEST, &["--json", &format!("sand/{}", names[1])]);
+    let whole = fs::read(beach.db_path(&names[1])).expect("a manifest");
+    let last = beach.tool(MANIFEST, &["--json", &format!("sand/{}", names[1])]);
     let table = last.of_kind("table")[0].clone();
     let level = Level(table["level"].as_u64().expect("a level") as u8);
     let number = FileNumber(table["number"].as_u64().expect("a number"));
     let edit = Edit { tables_removed: vec![(level, number)], ..Edit::default() };
-    beach.corruption(&names[1], |bytes| corrupt::append(bytes, &edit.encode()));
+    beach.change(&names[1], |bytes| corrupt::append(bytes, &edit.encode()));
     assert_eq!(history(&beach), before);
-    beach.corruption(&names[1], |bytes| bytes.truncate(whole.len() + 25));
+    beach.change(&names[1], |bytes| bytes.truncate(whole.len() + 25));
     assert_eq!(history(&beach), before);
-    let check = beach.run(MANIFEST, &["check", "sand"]);
+    let check = beach.tool(MANIFEST, &["check", "sand"]);
     assert_eq!(check.code, 0, "{}", check.out);
     assert!(check.out.contains("BM011 notice"), "{}", check.out);
 }
@@ -315,7 +316,7 @@ fn extreme_numbers_cause_no_panic() {
 
     let last = names.last().expect("a manifest");
     for edits in [u64::MAX, u64::MAX - 1, 0, 5] {
-        beach.corruption(last, |bytes| {
+        beach.change(last, |bytes| {
             bytes.truncate(64);
             for _ in 0..3 {
                 corrupt::append(bytes, &first(edits).encode());
@@ -332,7 +333,7 @@ fn extreme_numbers_cause_no_panic() {
             &["check", "sand"],
             &["html", "sand", "-o", "sand.html"],
         ] {
-            let ran = beach.run(MANIFEST, words);
+            let ran = beach.tool(MANIFEST, words);
             assert!((1..=5).contains(&ran.code) && ran.code != 4, "{words:?} {}", ran.err);
             assert!(!ran.err.contains("panicked"), "{words:?}: {}", ran.err);
         }
@@ -342,8 +343,8 @@ fn extreme_numbers_cause_no_panic() {
 /// Wrong arguments, missing stores and foreign files give the documented exit statuses.
 #[test]
 fn exit_statuses_are_as_documented() {
-    let beach = Beach::busy();
-    fs::write(beach.home().join("beach.jpg"), b"\xff\xd8\xff\xe0 not a manifest").expect("a file");
+    let beach = TestDir::busy();
+    fs::write(beach.path("beach.jpg"), b"\xff\xd8\xff\xe0 not a manifest").expect("a file");
     for (code, words) in [
         (0, &["sand"][..]),
         (0, &["lsm", "sand"]),
@@ -359,7 +360,7 @@ fn exit_statuses_are_as_documented() {
         (5, &["check", "beach.jpg"]),
         (5, &["html", "nowhere", "-o", "x.html"]),
     ] {
-        let ran = beach.run(MANIFEST, words);
+        let ran = beach.tool(MANIFEST, words);
         assert_eq!(ran.code, code, "{words:?}: {}{}", ran.out, ran.err);
         assert_eq!(code == 2 || code == 5, ran.err.contains("rror: "), "{words:?}: {}", ran.err);
     }

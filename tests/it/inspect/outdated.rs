@@ -5,15 +5,15 @@ use std::fs;
 
 use beachdb::{Db, Durability, Options, Strategy, WriteBatch};
 
-use super::stores::{BEACH, Beach};
+use crate::support::{BEACH, TestDir};
 
 /// Creates a store whose newest SSTable, which has the last writes, is corrupt. An older SSTable
 /// has earlier values of the keys. The newest value of `kate` is only in the WAL. The directory
 /// `sound` has an intact copy of the store.
-fn corrupt_with_retained_wals() -> Beach {
-    let beach = Beach::new();
+fn corrupt_with_retained_wals() -> TestDir {
+    let beach = TestDir::sand();
     // This strategy does not compact the two SSTables.
-    let db = Options::new().strategy(Strategy::SizeTiered).open(beach.store()).expect("open");
+    let db = Options::new().strategy(Strategy::SizeTiered).open(beach.db()).expect("open");
     for key in ["ada", "bob", "dan", "eve", "kate", "zoe"] {
         db.put(key, "old").expect("put");
     }
@@ -33,27 +33,27 @@ fn corrupt_with_retained_wals() -> Beach {
     db.put("kate", "newest").expect("put");
     db.close().expect("close");
 
-    let copy = beach.home().join("sound");
+    let copy = beach.path("sound");
     fs::create_dir(&copy).expect("a directory");
     for name in beach.names("") {
-        fs::copy(beach.path(&name), copy.join(&name)).expect("a copy");
+        fs::copy(beach.db_path(&name), copy.join(&name)).expect("a copy");
     }
 
     let newest = beach.names(".sst").pop().expect("a table");
-    beach.corruption(&newest, |bytes| bytes[8..16].fill(b'x'));
+    beach.change(&newest, |bytes| bytes[8..16].fill(b'x'));
     beach
 }
 
 /// Like [`corrupt_with_retained_wals`], after the retained WALs have gone.
-fn corrupt() -> Beach {
+fn corrupt() -> TestDir {
     let beach = corrupt_with_retained_wals();
     remove_retained_wals(&beach);
     beach
 }
 
-fn remove_retained_wals(beach: &Beach) {
+fn remove_retained_wals(beach: &TestDir) {
     for name in beach.names(".wal.old") {
-        fs::remove_file(beach.path(&name)).expect("it is there");
+        fs::remove_file(beach.db_path(&name)).expect("it is there");
     }
 }
 
@@ -63,14 +63,14 @@ fn remove_retained_wals(beach: &Beach) {
 #[test]
 fn keys_that_may_be_outdated_are_listed() {
     let beach = corrupt();
-    let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
     ran.assert_valid("repair");
     let older = ran.of_kind("older");
     let keys: Vec<_> = older.iter().map(|it| it["key"].as_str().expect("a key")).collect();
     assert_eq!((ran.code, keys), (6, vec!["ada", "bob", "dan"]), "{}", ran.out);
     assert_eq!((&older[0]["seqno"], &ran.of_kind("summary")[0]["older"]), (&1.into(), &3.into()));
 
-    let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "again"]);
+    let text = beach.tool(BEACH, &["--db", "sand", "repair", "-o", "again"]);
     assert!(text.out.starts_with("older     ada#1: "), "{}", text.out);
     assert!(
         text.out.contains("1 loss\nkeys     3 older: may have been changed or deleted later\n"),
@@ -78,10 +78,10 @@ fn keys_that_may_be_outdated_are_listed() {
         text.out
     );
 
-    let scan = beach.run(BEACH, &["--db", "new", "scan"]);
+    let scan = beach.tool(BEACH, &["--db", "new", "scan"]);
     assert_eq!(scan.out, "ada\told\nbob\told\ndan\told\neve\told\nkate\tnewest\nzoe\told\n");
 
-    let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "lean", "--leave-out-older"]);
+    let text = beach.tool(BEACH, &["--db", "sand", "repair", "-o", "lean", "--leave-out-older"]);
     assert!(
         text.out
             .contains("3 older: may have been changed or deleted later (left out of the copy)\n"),
@@ -89,7 +89,7 @@ fn keys_that_may_be_outdated_are_listed() {
         text.out
     );
     assert_eq!(
-        beach.run(BEACH, &["--db", "lean", "scan"]).out,
+        beach.tool(BEACH, &["--db", "lean", "scan"]).out,
         "eve\told\nkate\tnewest\nzoe\told\n"
     );
 }
@@ -98,9 +98,9 @@ fn keys_that_may_be_outdated_are_listed() {
 #[test]
 fn lost_writes_are_recovered_from_retained_wals() {
     let beach = corrupt_with_retained_wals();
-    assert_eq!(beach.run(BEACH, &["--db", "sand", "repair"]).code, 0);
-    assert_eq!(beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]).code, 0);
-    let differences = beach.run(BEACH, &["diff", "sound", "new"]);
+    assert_eq!(beach.tool(BEACH, &["--db", "sand", "repair"]).code, 0);
+    assert_eq!(beach.tool(BEACH, &["--db", "sand", "repair", "-o", "new"]).code, 0);
+    let differences = beach.tool(BEACH, &["diff", "sound", "new"]);
     assert_eq!((differences.code, differences.out.as_str()), (0, ""));
 }
 
@@ -108,23 +108,23 @@ fn lost_writes_are_recovered_from_retained_wals() {
 /// derived from the later blocks, and then the checksum locates the bit.
 #[test]
 fn the_id_of_a_truncated_table_is_not_taken_from_a_corrupt_block() {
-    let beach = Beach::new();
-    let db = Options::new().compression(beachdb::Compression::None).open(beach.store());
+    let beach = TestDir::sand();
+    let db = Options::new().compression(beachdb::Compression::None).open(beach.db());
     let db = db.expect("open");
     for key in 0..40 {
         db.put(format!("{key:02}"), [b'v'; 1000]).expect("put");
     }
     db.flush().and(db.close()).expect("flush");
-    beach.corruption(&beach.names(".sst")[0], |bytes| {
+    beach.change(&beach.names(".sst")[0], |bytes| {
         bytes[500] ^= 1;
         bytes.truncate(30_000);
     });
     let manifests = beach.names("").into_iter().filter(|name| name.starts_with("MANIFEST"));
     for name in manifests {
-        fs::remove_file(beach.path(&name)).expect("it is there");
+        fs::remove_file(beach.db_path(&name)).expect("it is there");
     }
-    beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
-    let scan = beach.run(BEACH, &["--db", "new", "scan"]).out;
+    beach.tool(BEACH, &["--db", "sand", "repair", "-o", "new"]);
+    let scan = beach.tool(BEACH, &["--db", "new", "scan"]).out;
     assert!(scan.starts_with("00\t") && scan.lines().count() > 20 && !scan.contains('w'), "{scan}");
 }
 
@@ -133,25 +133,25 @@ fn the_id_of_a_truncated_table_is_not_taken_from_a_corrupt_block() {
 /// in the lost range.
 #[test]
 fn a_plan_lists_the_lost_keys_that_appear_in_any_file() {
-    let beach = Beach::new();
-    let db = Options::new().strategy(Strategy::SizeTiered).open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = Options::new().strategy(Strategy::SizeTiered).open(beach.db()).expect("open");
     db.put("ada", "old").and(db.delete("bob")).and(db.put("cy", "kept")).expect("writes");
     db.flush().expect("flush");
     db.put("ada", "new").and(db.put("bob", "new")).and(db.put("dan", "new")).expect("writes");
     db.flush().and(db.close()).expect("flush");
     let newest = beach.names(".sst").pop().expect("a table");
-    beach.corruption(&newest, |bytes| bytes[8..16].fill(b'x'));
+    beach.change(&newest, |bytes| bytes[8..16].fill(b'x'));
     remove_retained_wals(&beach);
-    let check = beach.run(BEACH, &["--db", "sand", "check"]);
+    let check = beach.tool(BEACH, &["--db", "sand", "check"]);
     assert!(check.err.contains("beach --db sand repair"), "{}", check.err);
     let named = || {
-        let ran = beach.run(BEACH, &["--db", "sand", "repair", "--json"]);
+        let ran = beach.tool(BEACH, &["--db", "sand", "repair", "--json"]);
         ran.assert_valid("repair");
         let keys = |kind| ran.of_kind(kind).iter().map(|it| it["key"].to_string()).collect();
         ["older", "missing"].map(keys).map(|keys: String| keys.replace('"', ""))
     };
     assert_eq!(named(), ["ada", "bob"]);
-    fs::remove_file(beach.path(&newest)).expect("it is there");
+    fs::remove_file(beach.db_path(&newest)).expect("it is there");
     assert_eq!(named(), ["adacy", "bob"]);
 }
 
@@ -160,13 +160,13 @@ fn a_plan_lists_the_lost_keys_that_appear_in_any_file() {
 #[test]
 fn keys_that_may_be_outdated_can_be_left_out() -> beachdb::Result<()> {
     let beach = corrupt();
-    let new = beach.home().join("new");
-    let store = beach.store().display().to_string();
-    let repaired = beach.run(BEACH, &["repair", &store, "-o", "new", "--leave-out-older"]);
+    let new = beach.path("new");
+    let store = beach.db().display().to_string();
+    let repaired = beach.tool(BEACH, &["repair", &store, "-o", "new", "--leave-out-older"]);
     assert_eq!(repaired.out.matches("so it is left out").count(), 3, "{}", repaired.out);
-    let scan = beach.run(BEACH, &["--db", "new", "scan"]);
+    let scan = beach.tool(BEACH, &["--db", "new", "scan"]);
     assert_eq!(scan.out, "eve\told\nkate\tnewest\nzoe\told\n");
-    let check = beach.run(BEACH, &["--db", "new", "check", "--coverage"]);
+    let check = beach.tool(BEACH, &["--db", "new", "check", "--coverage"]);
     assert_eq!(check.code, 0, "{}", check.out);
     let db = Db::open(&new)?;
     db.put("ada", "again")?;
@@ -180,13 +180,13 @@ fn keys_that_may_be_outdated_can_be_left_out() -> beachdb::Result<()> {
 fn loading_the_lost_range_from_an_intact_copy_restores_it() {
     let beach = corrupt();
     let run = |words: &[&str]| {
-        let ran = beach.run(BEACH, words);
+        let ran = beach.tool(BEACH, words);
         assert!(matches!(ran.code, 0 | 6), "{words:?}: {}", ran.err);
         ran
     };
     run(&["--db", "sand", "repair", "-o", "new"]);
     let lost = run(&["--db", "sound", "scan", "--from", "ada", "--to", "leb"]);
-    fs::write(beach.home().join("lost.tsv"), lost.out).expect("a file");
+    fs::write(beach.path("lost.tsv"), lost.out).expect("a file");
     run(&["--db", "new", "del", "--from", "ada", "--to", "leb"]);
     run(&["--db", "new", "load", "lost.tsv"]);
     let diff = run(&["diff", "new", "sound"]);
@@ -198,8 +198,8 @@ fn loading_the_lost_range_from_an_intact_copy_restores_it() {
 #[test]
 fn a_deleted_range_stays_deleted_without_its_table() {
     for is_missing in [true, false] {
-        let beach = Beach::new();
-        let db = Options::new().strategy(Strategy::SizeTiered).open(beach.store()).expect("open");
+        let beach = TestDir::sand();
+        let db = Options::new().strategy(Strategy::SizeTiered).open(beach.db()).expect("open");
         for n in 0..100 {
             db.put(format!("key{n:02}"), "sand").expect("put");
         }
@@ -211,17 +211,17 @@ fn a_deleted_range_stays_deleted_without_its_table() {
         remove_retained_wals(&beach);
         let newest = beach.names(".sst").pop().expect("a table");
         if is_missing {
-            fs::remove_file(beach.path(&newest)).expect("gone");
+            fs::remove_file(beach.db_path(&newest)).expect("gone");
         } else {
-            beach.corruption(&newest, |bytes| bytes.fill(7));
+            beach.change(&newest, |bytes| bytes.fill(7));
         }
 
-        let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
+        let ran = beach.tool(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
         ran.assert_valid("repair");
         assert_eq!((ran.code, ran.of_kind("older").len()), (6, 0), "{}", ran.out);
 
-        let count = beach.run(BEACH, &["--db", "new", "scan", "--count"]);
+        let count = beach.tool(BEACH, &["--db", "new", "scan", "--count"]);
         assert_eq!(count.out.trim(), "20", "{}", ran.out);
-        assert_eq!(beach.run(BEACH, &["--db", "new", "check"]).code, 0);
+        assert_eq!(beach.tool(BEACH, &["--db", "new", "check"]).code, 0);
     }
 }

@@ -3,18 +3,17 @@
 use beachdb::{Db, Durability, Options, WriteBatch};
 
 use super::histories::{Pairs, bytes};
-use super::stores::{BEACH, Beach};
 use crate::engine::history::{Dice, content_of};
-use crate::support::by_tier;
+use crate::support::{BEACH, TestDir, by_tier};
 
 /// Writes random puts, deletes and range deletes on a few keys, and returns the live pairs. For
 /// even seeds they stay in the WAL, and for odd seeds some are flushed.
-fn write_random_ops(beach: &Beach, seed: u64) -> Pairs {
+fn write_random_ops(beach: &TestDir, seed: u64) -> Pairs {
     let mut rng = Dice::new(seed, 0);
     let is_flushed = seed % 2 == 1;
     let memtable_size = if is_flushed { 2 << 10 } else { 1 << 20 };
     let options = Options::new().memtable_size(memtable_size).log_size(4 << 10).table_size(2 << 10);
-    let db = options.open(beach.store()).expect("open");
+    let db = options.open(beach.db()).expect("open");
 
     for _ in 0..20 + rng.below(200) {
         let (a, b) = (rng.below(30), rng.below(30));
@@ -44,24 +43,24 @@ fn write_random_ops(beach: &Beach, seed: u64) -> Pairs {
 #[test]
 fn no_key_that_reads_return_counts_as_deleted() {
     for seed in 0..by_tier(3, 24) {
-        let beach = Beach::new();
+        let beach = TestDir::sand();
         let pairs = write_random_ops(&beach, seed);
-        let db = Db::open(beach.home().join("copy")).expect("open");
+        let db = Db::open(beach.path("copy")).expect("open");
         let mut batch = WriteBatch::new();
         for (key, value) in &pairs {
             batch.put(key, value);
         }
         db.write(batch, Durability::Buffered).expect("write");
         db.close().expect("close");
-        let diff = beach.run(BEACH, &["diff", "sand", "copy"]);
+        let diff = beach.tool(BEACH, &["diff", "sand", "copy"]);
         assert_eq!((diff.code, diff.out.as_str()), (0, ""), "seed {seed}: {}", diff.err);
 
-        let find = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", "key"]);
+        let find = beach.tool(BEACH, &["--db", "sand", "--json", "find", "--prefix", "key"]);
         let returned = find.of_kind("found").into_iter().filter(|it| it["fate"] == "returned");
         let returned: Vec<_> = returned.map(|version| bytes(&version, "key")).collect();
         assert!(returned.iter().eq(pairs.keys()), "seed {seed}: {returned:?}");
 
-        let du = beach.run(BEACH, &["--db", "sand", "--json", "du"]);
+        let du = beach.tool(BEACH, &["--db", "sand", "--json", "du"]);
         let live = du
             .of_kind("use")
             .into_iter()

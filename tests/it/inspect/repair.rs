@@ -11,7 +11,8 @@ use serde_json::Value;
 
 use crate::engine::history::{DIR, tiny};
 
-use super::stores::{BEACH, Beach, MANIFEST, SST, ToolOutput, WAL};
+use super::stores::{MANIFEST, SST, WAL};
+use crate::support::{BEACH, RunResult, TestDir};
 
 type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -22,19 +23,19 @@ fn content(db: &Db) -> Content {
         .collect()
 }
 
-fn content_of(beach: &Beach, name: &str) -> Content {
-    let db = Options::new().open(beach.home().join(name)).expect("it opens");
+fn content_of(beach: &TestDir, name: &str) -> Content {
+    let db = Options::new().open(beach.root().join(name)).expect("it opens");
     let found = content(&db);
     db.close().expect("it closes");
     found
 }
 
 /// The store's content, read from a copy, so that the store itself stays unchanged.
-fn content_now(beach: &Beach) -> Content {
-    let copy = beach.home().join("copy");
+fn content_now(beach: &TestDir) -> Content {
+    let copy = beach.path("copy");
     fs::create_dir(&copy).expect("a directory");
     for name in beach.names("") {
-        fs::copy(beach.path(&name), copy.join(&name)).expect("a copy");
+        fs::copy(beach.db_path(&name), copy.join(&name)).expect("a copy");
     }
     let found = content_of(beach, "copy");
     fs::remove_dir_all(copy).expect("gone");
@@ -42,16 +43,16 @@ fn content_now(beach: &Beach) -> Content {
 }
 
 /// Plans and runs a repair, and checks the new store. The corrupt store must stay unchanged.
-fn run_repair(beach: &Beach) -> (ToolOutput, Content) {
-    let bytes = |beach: &Beach| -> Vec<(String, Vec<u8>)> {
+fn run_repair(beach: &TestDir) -> (RunResult, Content) {
+    let bytes = |beach: &TestDir| -> Vec<(String, Vec<u8>)> {
         let names = beach.names("").into_iter();
-        names.map(|name| (name.clone(), fs::read(beach.path(&name)).expect("a file"))).collect()
+        names.map(|name| (name.clone(), fs::read(beach.db_path(&name)).expect("a file"))).collect()
     };
     let before = bytes(beach);
 
-    let plan = beach.run(BEACH, &["--db", "sand", "repair", "--json"]);
+    let plan = beach.tool(BEACH, &["--db", "sand", "repair", "--json"]);
     plan.assert_valid("repair");
-    let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
     ran.assert_valid("repair");
     assert_eq!(plan.code, ran.code, "{}", ran.err);
     for kind in ["step", "loss", "finding"] {
@@ -60,18 +61,18 @@ fn run_repair(beach: &Beach) -> (ToolOutput, Content) {
     assert!(bytes(beach) == before, "the damaged store was changed");
 
     for tool in [WAL, SST, MANIFEST] {
-        let dump = beach.run(tool, &["-q", "new"]);
+        let dump = beach.tool(tool, &["-q", "new"]);
         assert_eq!((dump.code, dump.err.as_str()), (0, ""), "{}", dump.out);
     }
-    let check = beach.run(BEACH, &["--db", "new", "check", "--coverage"]);
+    let check = beach.tool(BEACH, &["--db", "new", "check", "--coverage"]);
     assert_eq!(check.code, 0, "{}", check.out);
     let found = content_of(beach, "new");
 
-    let again = beach.run(BEACH, &["--db", "new", "repair"]);
+    let again = beach.tool(BEACH, &["--db", "new", "repair"]);
     assert_eq!(again.code, 0, "{}", again.out);
     assert!(again.out.contains("nothing to do"), "{}", again.out);
 
-    fs::remove_dir_all(beach.home().join("new")).expect("gone");
+    fs::remove_dir_all(beach.path("new")).expect("gone");
     (ran, found)
 }
 
@@ -87,15 +88,15 @@ fn may_be_lost(losses: &[Value], key: &[u8]) -> bool {
 /// A script that continues with the copy must find one, even if the store was intact.
 #[test]
 fn an_intact_store_needs_no_repair_but_gets_its_copy() {
-    let beach = Beach::busy();
-    let ran = beach.run(BEACH, &["--db", "sand", "repair"]);
+    let beach = TestDir::busy();
+    let ran = beach.tool(BEACH, &["--db", "sand", "repair"]);
     assert_eq!((ran.code, &*ran.out), (0, "sand is not corrupt; there is nothing to do.\n"));
 
-    let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "repair", "-o", "new"]);
     assert_eq!((ran.code, &*ran.out), (0, "sand is not corrupt; new is a copy of it.\n"));
-    let scan = |dir| beach.run(BEACH, &["--db", dir, "scan"]).out;
+    let scan = |dir| beach.tool(BEACH, &["--db", dir, "scan"]).out;
     assert!(!scan("sand").is_empty() && scan("new") == scan("sand"));
-    assert_eq!(beach.run(BEACH, &["--db", "absent", "repair"]).code, 5);
+    assert_eq!(beach.tool(BEACH, &["--db", "absent", "repair"]).code, 5);
 }
 
 /// If the corruption of CURRENT or a manifest can be corrected, nothing is lost. If manifests or
@@ -103,14 +104,14 @@ fn an_intact_store_needs_no_repair_but_gets_its_copy() {
 /// report then warns that another missing file would go unnoticed.
 #[test]
 fn without_current_or_manifest_the_content_is_the_same() {
-    type Corruption = (fn(&Beach), bool);
+    type Corruption = (fn(&TestDir), bool);
     let corruptions: [Corruption; 5] = [
-        (|beach| fs::remove_file(beach.path("CURRENT")).expect("gone"), true),
-        (|beach| beach.corruption("CURRENT", |bytes| bytes[12] ^= 4), true),
+        (|beach| fs::remove_file(beach.db_path("CURRENT")).expect("gone"), true),
+        (|beach| beach.change("CURRENT", |bytes| bytes[12] ^= 4), true),
         (
             |beach| {
                 let name = beach.names("MANIFEST-").pop().expect("a manifest");
-                beach.corruption(&name, |bytes| {
+                beach.change(&name, |bytes| {
                     let middle = bytes.len() / 2;
                     bytes[middle] ^= 4;
                 });
@@ -121,7 +122,7 @@ fn without_current_or_manifest_the_content_is_the_same() {
         (
             |beach| {
                 let name = beach.names("MANIFEST-").pop().expect("a manifest");
-                beach.corruption(&name, |bytes| {
+                beach.change(&name, |bytes| {
                     let middle = bytes.len() / 2;
                     bytes[middle..middle + 90].fill(0x55);
                 });
@@ -131,7 +132,7 @@ fn without_current_or_manifest_the_content_is_the_same() {
     ];
 
     for (index, (corruption, is_proven)) in corruptions.into_iter().enumerate() {
-        let beach = Beach::busy();
+        let beach = TestDir::busy();
         let before = content_now(&beach);
         assert!(before.len() > 60 && !before.contains_key(&b"key005"[..]));
 
@@ -144,24 +145,24 @@ fn without_current_or_manifest_the_content_is_the_same() {
     }
 }
 
-fn remove_manifests(beach: &Beach) {
+fn remove_manifests(beach: &TestDir) {
     for name in beach.names("MANIFEST-") {
-        fs::remove_file(beach.path(&name)).expect("gone");
+        fs::remove_file(beach.db_path(&name)).expect("gone");
     }
 }
 
 /// Returns the number of reported losses that are certain.
-fn certain_losses(ran: &ToolOutput) -> usize {
+fn certain_losses(ran: &RunResult) -> usize {
     ran.of_kind("loss").iter().filter(|loss| loss["certain"] == true).count()
 }
 
 /// Copies a store from the simulated disk to real files, in the state that a kill would leave.
-fn copy_after_kill(vfs: &SimVfs) -> Beach {
-    let left = Beach::new();
-    fs::create_dir(left.store()).expect("a directory");
+fn copy_after_kill(vfs: &SimVfs) -> TestDir {
+    let left = TestDir::sand();
+    fs::create_dir(left.db()).expect("a directory");
     for (path, bytes) in vfs.kill().dump() {
         let name = path.file_name().expect("a name").to_str().expect("text");
-        fs::write(left.path(name), bytes).expect("a copy");
+        fs::write(left.db_path(name), bytes).expect("a copy");
     }
     left
 }
@@ -170,8 +171,8 @@ fn copy_after_kill(vfs: &SimVfs) -> Beach {
 /// a readable edit can remove an SSTable, so all keys survive.
 #[test]
 fn an_edit_that_cannot_be_read_costs_nothing() {
-    let beach = Beach::new();
-    let db = Options::new().manifest_size(1500).open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = Options::new().manifest_size(1500).open(beach.db()).expect("open");
     for n in 0..100 {
         db.put(format!("key{n:03}"), format!("{n}")).expect("put");
         if n % 10 == 9 {
@@ -184,7 +185,7 @@ fn an_edit_that_cannot_be_read_costs_nothing() {
     assert_eq!(before.len(), 100);
 
     let name = beach.names("MANIFEST-").pop().expect("a manifest");
-    let dump = beach.run(MANIFEST, &["--json", &format!("sand/{name}")]);
+    let dump = beach.tool(MANIFEST, &["--json", &format!("sand/{name}")]);
     let edits = dump.of_kind("edit");
     assert!(
         edits.len() > 1 && beach.names("MANIFEST-").len() > 1,
@@ -193,10 +194,10 @@ fn an_edit_that_cannot_be_read_costs_nothing() {
 
     for edit in edits {
         let offset = edit["offset"].as_u64().expect("an offset") as usize;
-        let sound = fs::read(beach.path(&name)).expect("the manifest");
-        beach.corruption(&name, |bytes| bytes[offset + 24..offset + 34].fill(0x55));
+        let sound = fs::read(beach.db_path(&name)).expect("the manifest");
+        beach.change(&name, |bytes| bytes[offset + 24..offset + 34].fill(0x55));
         let (ran, after) = run_repair(&beach);
-        fs::write(beach.path(&name), sound).expect("the manifest");
+        fs::write(beach.db_path(&name), sound).expect("the manifest");
         assert!(after == before, "edit at {offset}: {} keys; {}", after.len(), ran.out);
         assert_eq!((ran.code, certain_losses(&ran)), (6, 0), "edit at {offset}: {}", ran.out);
     }
@@ -259,18 +260,18 @@ fn a_deleted_value_pinned_by_an_iterator_does_not_reappear() {
 /// a WAL are gone.
 #[test]
 fn a_loss_of_unknown_extent_is_reported() {
-    let beach = Beach::wal_of(9);
+    let beach = TestDir::wal_of(9);
     let wal = beach.names(".wal").remove(0);
-    beach.corruption(&wal, |bytes| bytes.truncate(600));
+    beach.change(&wal, |bytes| bytes.truncate(600));
     let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 6, "{}", ran.out);
     assert!(!after.is_empty() && after.len() < 9);
     let losses = ran.of_kind("loss");
     assert!(losses.iter().any(|loss| loss["offset"] == 600), "{losses:?}");
     for gone in [".sst", ".wal"] {
-        let beach = Beach::busy();
-        fs::remove_file(beach.path("CURRENT")).expect("gone");
-        fs::remove_file(beach.path(&beach.names(gone)[0])).expect("gone");
+        let beach = TestDir::busy();
+        fs::remove_file(beach.db_path("CURRENT")).expect("gone");
+        fs::remove_file(beach.db_path(&beach.names(gone)[0])).expect("gone");
         remove_manifests(&beach);
         let (ran, _) = run_repair(&beach);
         assert_eq!((ran.code, certain_losses(&ran)), (6, 0), "{}", ran.out);
@@ -281,17 +282,17 @@ fn a_loss_of_unknown_extent_is_reported() {
 /// later records survive.
 #[test]
 fn a_corrupt_wal_loses_only_the_corrupt_record() {
-    let beach = Beach::wal_of(300);
+    let beach = TestDir::wal_of(300);
     let mut expected = content_now(&beach);
     let name = beach.names(".wal").remove(0);
-    let dump = beach.run(WAL, &["--json", &format!("sand/{name}")]);
+    let dump = beach.tool(WAL, &["--json", &format!("sand/{name}")]);
     let frame = dump.of_kind("frame").into_iter().find(|frame| frame["seqno"] == 151);
     let offset = frame.expect("a frame")["offset"].as_u64().expect("an offset") as usize;
-    beach.corruption(&name, |bytes| bytes[offset + 40] ^= 1);
-    let mended = beach.run(BEACH, &["--db", "sand", "repair", "-o", "mended"]);
+    beach.change(&name, |bytes| bytes[offset + 40] ^= 1);
+    let mended = beach.tool(BEACH, &["--db", "sand", "repair", "-o", "mended"]);
     assert!(mended.code == 0 && mended.out.contains("\nFindings\nBW002"), "{}", mended.out);
-    assert_eq!(beach.run(BEACH, &["--db", "mended", "scan", "--count"]).out, "300\n");
-    beach.corruption(&name, |bytes| bytes[offset + 41] ^= 1);
+    assert_eq!(beach.tool(BEACH, &["--db", "mended", "scan", "--count"]).out, "300\n");
+    beach.change(&name, |bytes| bytes[offset + 41] ^= 1);
     let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 6);
     let losses = ran.of_kind("loss");
@@ -309,15 +310,15 @@ fn a_corrupt_wal_loses_only_the_corrupt_record() {
 /// original content.
 #[test]
 fn a_flipped_bit_of_a_table_costs_nothing() {
-    let beach = Beach::wal_of(500);
-    Db::open(beach.store()).expect("open").flush().expect("flush");
+    let beach = TestDir::wal_of(500);
+    Db::open(beach.db()).expect("open").flush().expect("flush");
     let before = content_now(&beach);
     let name = beach.names(".sst").remove(0);
-    let size = fs::metadata(beach.path(&name)).expect("the table").len() as usize;
+    let size = fs::metadata(beach.db_path(&name)).expect("the table").len() as usize;
     for at in (3..size).step_by(size / 7) {
-        beach.corruption(&name, |bytes| bytes[at] ^= 0x10);
+        beach.change(&name, |bytes| bytes[at] ^= 0x10);
         let (ran, after) = run_repair(&beach);
-        beach.corruption(&name, |bytes| bytes[at] ^= 0x10);
+        beach.change(&name, |bytes| bytes[at] ^= 0x10);
         assert_eq!((ran.code, ran.of_kind("loss").len()), (0, 0), "at {at}: {}", ran.out);
         let step = &ran.of_kind("step")[0];
         assert_eq!(step["action"], "copy");
@@ -331,19 +332,19 @@ fn a_flipped_bit_of_a_table_costs_nothing() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_corrupt_table_costs_its_bad_block() {
-    let beach = Beach::wal_of(3000);
-    let db = beachdb::Options::new().old_logs_size(0).open(beach.store()).expect("open");
+    let beach = TestDir::wal_of(3000);
+    let db = beachdb::Options::new().old_logs_size(0).open(beach.db()).expect("open");
     db.flush().and(db.close()).expect("flush");
     let before = content_now(&beach);
     let name = beach.names(".sst").remove(0);
-    let dump = beach.run(SST, &["--json", &format!("sand/{name}")]);
+    let dump = beach.tool(SST, &["--json", &format!("sand/{name}")]);
     let blocks = dump.of_kind("block");
 
     for index in [0, blocks.len() / 2, blocks.len() - 1] {
         let at = blocks[index]["offset"].as_u64().expect("an offset") as usize + 20;
-        beach.corruption(&name, |bytes| bytes[at] ^= 0x11);
+        beach.change(&name, |bytes| bytes[at] ^= 0x11);
         let (ran, after) = run_repair(&beach);
-        beach.corruption(&name, |bytes| bytes[at] ^= 0x11);
+        beach.change(&name, |bytes| bytes[at] ^= 0x11);
 
         assert_eq!(ran.code, 6);
         let losses = ran.of_kind("loss");
@@ -359,9 +360,9 @@ fn a_corrupt_table_costs_its_bad_block() {
     // The Bloom filter, the properties and the footer can be rebuilt from the data or the manifest.
     for part in ["filter", "properties"] {
         let at = dump.of_kind(part)[0]["offset"].as_u64().expect("an offset") as usize + 9;
-        beach.corruption(&name, |bytes| bytes[at] ^= 0x11);
+        beach.change(&name, |bytes| bytes[at] ^= 0x11);
         let (ran, after) = run_repair(&beach);
-        beach.corruption(&name, |bytes| bytes[at] ^= 0x11);
+        beach.change(&name, |bytes| bytes[at] ^= 0x11);
         // A Bloom filter is rebuilt from the keys, and verified against the stored checksum.
         let action = if part == "filter" { "copy" } else { "rewrite" };
         assert_eq!((ran.code, ran.of_kind("step")[0]["action"].as_str()), (0, Some(action)));
@@ -369,7 +370,7 @@ fn a_corrupt_table_costs_its_bad_block() {
     }
 
     let at = dump.of_kind("header")[0]["footer_offset"].as_u64().expect("an offset") as usize;
-    beach.corruption(&name, |bytes| bytes[at..].fill(0));
+    beach.change(&name, |bytes| bytes[at..].fill(0));
     let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 0, "{}", ran.out);
     assert!(after == before);
@@ -381,32 +382,32 @@ fn a_corrupt_table_costs_its_bad_block() {
 #[test]
 fn a_lost_table_costs_its_keys() {
     /// A way to corrupt an SSTable, and the expected number of losses.
-    type Corruption = (fn(&Beach, &str), usize);
+    type Corruption = (fn(&TestDir, &str), usize);
     let corruptions: [Corruption; 3] = [
-        (|beach, name| fs::remove_file(beach.path(name)).expect("gone"), 1),
+        (|beach, name| fs::remove_file(beach.db_path(name)).expect("gone"), 1),
         (
             |beach, name| {
-                let other = Beach::busy();
-                let foreign = fs::read(other.path(&other.names(".sst")[0])).expect("a table");
-                fs::write(beach.path(name), foreign).expect("a table");
+                let other = TestDir::busy();
+                let foreign = fs::read(other.db_path(&other.names(".sst")[0])).expect("a table");
+                fs::write(beach.db_path(name), foreign).expect("a table");
             },
             1,
         ),
         (
             |beach, name| {
-                let dump = beach.run(SST, &["--json", &format!("sand/{name}")]);
+                let dump = beach.tool(SST, &["--json", &format!("sand/{name}")]);
                 let at =
                     dump.of_kind("index")[0]["offset"].as_u64().expect("an offset") as usize + 9;
-                beach.corruption(name, |bytes| bytes[at] ^= 0x11);
+                beach.change(name, |bytes| bytes[at] ^= 0x11);
             },
             0,
         ),
     ];
 
     for (corruption, due) in corruptions {
-        let beach = Beach::busy();
+        let beach = TestDir::busy();
         let before = content_now(&beach);
-        let lsm = beach.run(BEACH, &["--db", "sand", "lsm", "--json"]);
+        let lsm = beach.tool(BEACH, &["--db", "sand", "lsm", "--json"]);
         let table = lsm.of_kind("table").pop().expect("a table");
         let name = format!("{:06}.sst", table["number"].as_u64().expect("a number"));
 
@@ -427,17 +428,17 @@ fn a_lost_table_costs_its_keys() {
 /// key is either correct or covered by a reported loss.
 #[test]
 fn several_kinds_of_corruption_are_repaired_together() {
-    let beach = Beach::busy();
+    let beach = TestDir::busy();
     let before = content_now(&beach);
     let table = beach.names(".sst").remove(0);
-    beach.corruption(&table, |bytes| bytes[30] ^= 0x11);
+    beach.change(&table, |bytes| bytes[30] ^= 0x11);
     let wal = beach.names(".wal").pop().expect("a log");
-    let dump = beach.run(WAL, &["--json", &format!("sand/{wal}")]);
+    let dump = beach.tool(WAL, &["--json", &format!("sand/{wal}")]);
     let batches: Vec<Value> =
         dump.of_kind("frame").into_iter().filter(|frame| frame["kind"] == "batch").collect();
     let last = batches.last().expect("a batch")["offset"].as_u64().expect("an offset") as usize;
-    beach.corruption(&wal, |bytes| bytes[last + 30] ^= 0x11);
-    fs::remove_file(beach.path("CURRENT")).expect("gone");
+    beach.change(&wal, |bytes| bytes[last + 30] ^= 0x11);
+    fs::remove_file(beach.db_path("CURRENT")).expect("gone");
     remove_manifests(&beach);
     let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 6);
@@ -453,16 +454,16 @@ fn several_kinds_of_corruption_are_repaired_together() {
 /// The output directory must be empty or absent.
 #[test]
 fn a_repair_replaces_nothing() {
-    let beach = Beach::busy();
-    beach.corruption("CURRENT", |bytes| bytes[12] ^= 4);
+    let beach = TestDir::busy();
+    beach.change("CURRENT", |bytes| bytes[12] ^= 4);
     for target in ["sand", "."] {
-        let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", target]);
+        let ran = beach.tool(BEACH, &["--db", "sand", "repair", "-o", target]);
         assert_eq!(ran.code, 2, "{}", ran.err);
     }
-    let dry = beach.run(BEACH, &["--db", "sand", "repair", "--dry-run", "-o", "new"]);
+    let dry = beach.tool(BEACH, &["--db", "sand", "repair", "--dry-run", "-o", "new"]);
     assert_eq!(dry.code, 0, "{}", dry.err);
     assert!(dry.out.contains("This is a plan"), "{}", dry.out);
-    assert!(!beach.home().join("new").exists());
+    assert!(!beach.path("new").exists());
 }
 
 /// Runs puts, deletes, flushes and compactions in small steps, and stops between two steps. Jobs
@@ -531,14 +532,14 @@ fn a_gap_that_a_power_loss_explains_needs_no_repair() -> beachdb::Result<()> {
         }
     }
     let left = copy_after_kill(&vfs);
-    left.corruption("000001.wal", |bytes| {
+    left.change("000001.wal", |bytes| {
         bytes.fill(0);
         bytes[..synced.len()].copy_from_slice(&synced);
     });
 
-    let checked = left.run(BEACH, &["--db", "sand", "check"]);
+    let checked = left.tool(BEACH, &["--db", "sand", "check"]);
     assert!(checked.out.contains("recovery ignores this WAL"), "{}{}", checked.out, checked.err);
-    let repaired = left.run(BEACH, &["--db", "sand", "repair"]);
+    let repaired = left.tool(BEACH, &["--db", "sand", "repair"]);
     assert_eq!((checked.code, repaired.code), (0, 0), "{}", repaired.out);
     Ok(())
 }

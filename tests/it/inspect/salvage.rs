@@ -1,21 +1,21 @@
 //! `beach-walDump salvage`.
 
-use super::stores::{BEACH, Beach, ToolOutput, WAL};
-use crate::support::by_tier;
+use super::stores::WAL;
+use crate::support::{BEACH, RunResult, TestDir, by_tier};
 
 /// Returns the name of the store's only WAL.
-fn wal(beach: &Beach) -> String {
+fn wal(beach: &TestDir) -> String {
     beach.names(".wal").remove(0)
 }
 
 /// Salvages the store's WAL into the temporary file `good.wal`. Returns the output of the salvage,
 /// and the dump of that file.
-fn run_salvage(beach: &Beach) -> (ToolOutput, ToolOutput) {
+fn run_salvage(beach: &TestDir) -> (RunResult, RunResult) {
     let bad = format!("sand/{}", wal(beach));
-    let ran = beach.run(WAL, &["salvage", &bad, "-o", "good.wal", "--json"]);
+    let ran = beach.tool(WAL, &["salvage", &bad, "-o", "good.wal", "--json"]);
     ran.assert_valid("salvage");
-    let dump = beach.run(WAL, &["--ops", "--json", "good.wal"]);
-    std::fs::remove_file(beach.home().join("good.wal")).expect("the new log");
+    let dump = beach.tool(WAL, &["--ops", "--json", "good.wal"]);
+    std::fs::remove_file(beach.path("good.wal")).expect("the new log");
     (ran, dump)
 }
 
@@ -24,9 +24,9 @@ fn run_salvage(beach: &Beach) -> (ToolOutput, ToolOutput) {
 /// reported, and the new WAL is intact.
 #[test]
 fn one_bad_byte_costs_at_most_one_record() {
-    let beach = Beach::wal_of(3000);
+    let beach = TestDir::wal_of(3000);
     let wal = wal(&beach);
-    let sound = beach.run(WAL, &["--json", &format!("sand/{wal}")]);
+    let sound = beach.tool(WAL, &["--json", &format!("sand/{wal}")]);
     let frames: Vec<u64> = sound
         .of_kind("frame")
         .iter()
@@ -45,10 +45,10 @@ fn one_bad_byte_costs_at_most_one_record() {
     }
     for (at, index) in places.into_iter().skip(by_tier(30, 0)).take(by_tier(1, usize::MAX)) {
         let flip = |bytes: &mut Vec<u8>| bytes[at as usize] ^= 0xa5;
-        beach.corruption(&wal, flip);
+        beach.change(&wal, flip);
         let (ran, dump) = run_salvage(&beach);
-        let shown = beach.run(WAL, &["--json", "--ops", &format!("sand/{wal}")]);
-        beach.corruption(&wal, flip);
+        let shown = beach.tool(WAL, &["--json", "--ops", &format!("sand/{wal}")]);
+        beach.change(&wal, flip);
 
         let kept = if index.is_some() { 2999 } else { 3000 };
         assert_eq!(shown.code, 3, "{at:#x}");
@@ -86,19 +86,19 @@ fn the_summary_admits_a_loss_that_it_cannot_count() {
         (&[0, 2], "at least 1 operation"),
     ];
     for (corrupt_batches, missing) in cases {
-        let beach = Beach::wal_of(5);
+        let beach = TestDir::wal_of(5);
         let wal = wal(&beach);
         let path = format!("sand/{wal}");
-        let mut batches = beach.run(WAL, &["--json", &path]).of_kind("frame");
+        let mut batches = beach.tool(WAL, &["--json", &path]).of_kind("frame");
         batches.retain(|frame| frame["kind"] == "batch");
         for &index in corrupt_batches {
             let offset = batches[index]["offset"].as_u64().expect("an offset");
-            beach.corruption(&wal, |bytes| bytes[offset as usize] ^= 0xa5);
+            beach.change(&wal, |bytes| bytes[offset as usize] ^= 0xa5);
         }
 
         let expected = format!("left out, {missing} missing\n");
         for (input, output) in [(path.as_str(), "first.wal"), ("first.wal", "second.wal")] {
-            let salvage = beach.run(WAL, &["salvage", input, "-o", output]);
+            let salvage = beach.tool(WAL, &["salvage", input, "-o", output]);
             assert!(salvage.out.contains(&expected), "{corrupt_batches:?}: {}", salvage.out);
         }
     }
@@ -110,31 +110,31 @@ fn the_summary_admits_a_loss_that_it_cannot_count() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn corruption_of_a_salvaged_wal_is_detected() {
-    let beach = Beach::wal_of(20);
-    beach.corruption(&wal(&beach), |bytes| bytes[64 + 100..64 + 250].fill(0x33));
+    let beach = TestDir::wal_of(20);
+    beach.change(&wal(&beach), |bytes| bytes[64 + 100..64 + 250].fill(0x33));
     let bad = format!("sand/{}", wal(&beach));
-    assert_eq!(beach.run(WAL, &["salvage", &bad, "-o", "good.wal"]).code, 6);
+    assert_eq!(beach.tool(WAL, &["salvage", &bad, "-o", "good.wal"]).code, 6);
 
-    let sound = beach.run(WAL, &["--json", "--ops", "good.wal"]);
+    let sound = beach.tool(WAL, &["--json", "--ops", "good.wal"]);
     assert_eq!((sound.code, sound.err.as_str()), (0, ""));
     let frames = sound.of_kind("frame");
     assert!(sound.of_kind("hole").is_empty() && sound.of_kind("unused").is_empty());
 
-    let path = beach.home().join("good.wal");
+    let path = beach.path("good.wal");
     let bytes = std::fs::read(&path).expect("the new log");
     let last = frames.last().expect("frames")["offset"].as_u64().expect("an offset") as usize;
     for at in (64..last).step_by(7) {
         let mut corrupt = bytes.clone();
         corrupt[at] ^= 0xa5;
         std::fs::write(&path, corrupt).expect("the new log");
-        assert_eq!(beach.run(WAL, &["good.wal"]).code, 3, "{at:#x}");
+        assert_eq!(beach.tool(WAL, &["good.wal"]).code, 3, "{at:#x}");
     }
 
     // Salvaging a salvaged WAL loses nothing more.
     std::fs::write(&path, bytes).expect("the new log");
-    let again = beach.run(WAL, &["salvage", "good.wal", "-o", "better.wal", "--json"]);
+    let again = beach.tool(WAL, &["salvage", "good.wal", "-o", "better.wal", "--json"]);
     assert_eq!(again.of_kind("summary")[0]["lost_bytes"], 0);
-    let better = std::fs::read(beach.home().join("better.wal")).expect("the newest log");
+    let better = std::fs::read(beach.path("better.wal")).expect("the newest log");
     assert_eq!(std::fs::read(&path).expect("the new log"), better);
 }
 
@@ -142,7 +142,7 @@ fn corruption_of_a_salvaged_wal_is_detected() {
 /// kept.
 #[test]
 fn a_torn_tail_is_dropped_and_no_loss() {
-    let beach = Beach::wal_of(30);
+    let beach = TestDir::wal_of(30);
     let (ran, dump) = run_salvage(&beach);
     assert_eq!((ran.code, dump.of_kind("op").len()), (0, 30));
     let name = wal(&beach);
@@ -150,7 +150,7 @@ fn a_torn_tail_is_dropped_and_no_loss() {
         dump.of_kind("frame").into_iter().filter(|frame| frame["kind"] == "batch").collect();
     let offset = frames[29]["offset"].as_u64().expect("an offset") as usize;
     // Without the sync promises of a close frame, a partial last record is a torn tail.
-    beach.corruption(&name, |bytes| {
+    beach.change(&name, |bytes| {
         bytes[offset + 20..].fill(0);
         // This byte belongs to a random checksum. If it were zero, it would count as unused space.
         bytes[offset + 19] |= 1;
@@ -165,43 +165,43 @@ fn a_torn_tail_is_dropped_and_no_loss() {
 /// Existing files are never replaced, a dry run creates nothing, and errors leave nothing behind.
 #[test]
 fn a_salvage_replaces_nothing() {
-    let beach = Beach::wal_of(5);
+    let beach = TestDir::wal_of(5);
     let bad = format!("sand/{}", wal(&beach));
-    let bytes = std::fs::read(beach.home().join(&bad)).expect("the log");
+    let bytes = std::fs::read(beach.root().join(&bad)).expect("the log");
     let names = || {
-        let entries = std::fs::read_dir(beach.home()).expect("a directory");
+        let entries = std::fs::read_dir(beach.root()).expect("a directory");
         entries.map(|entry| entry.expect("a name").file_name()).collect::<Vec<_>>()
     };
-    let dry = beach.run(WAL, &["salvage", &bad, "--dry-run"]);
+    let dry = beach.tool(WAL, &["salvage", &bad, "--dry-run"]);
     assert_eq!(dry.code, 0, "{}", dry.err);
     assert!(dry.out.contains("kept 5 batches with 5 operations"), "{}", dry.out);
-    assert_eq!(beach.run(WAL, &["salvage", &bad, "--dry-run", "-o", "x.wal"]).code, 0);
-    let same = beach.run(WAL, &["salvage", &bad, "-o", &bad]);
+    assert_eq!(beach.tool(WAL, &["salvage", &bad, "--dry-run", "-o", "x.wal"]).code, 0);
+    let same = beach.tool(WAL, &["salvage", &bad, "-o", &bad]);
     assert_eq!(same.code, 2, "{}", same.err);
     assert!(same.err.contains("exists"), "{}", same.err);
-    assert_eq!(beach.run(WAL, &["salvage", &bad]).code, 2);
-    assert_eq!(beach.run(WAL, &["salvage", "sand/absent.wal", "-o", "x.wal"]).code, 5);
-    assert_eq!(beach.run(WAL, &["salvage", "sand/CURRENT", "-o", "x.wal"]).code, 5);
-    assert_eq!(beach.run(WAL, &["salvage", &bad, "-o", "absent/x.wal"]).code, 5);
+    assert_eq!(beach.tool(WAL, &["salvage", &bad]).code, 2);
+    assert_eq!(beach.tool(WAL, &["salvage", "sand/absent.wal", "-o", "x.wal"]).code, 5);
+    assert_eq!(beach.tool(WAL, &["salvage", "sand/CURRENT", "-o", "x.wal"]).code, 5);
+    assert_eq!(beach.tool(WAL, &["salvage", &bad, "-o", "absent/x.wal"]).code, 5);
     assert_eq!(names(), ["sand"]);
-    assert_eq!(std::fs::read(beach.home().join(&bad)).expect("the log"), bytes);
+    assert_eq!(std::fs::read(beach.root().join(&bad)).expect("the log"), bytes);
 }
 
 /// The engine does not accept a salvaged WAL with a gap as complete.
 #[test]
 fn a_store_does_not_open_with_a_gap() {
-    let beach = Beach::wal_of(40);
+    let beach = TestDir::wal_of(40);
     let name = wal(&beach);
-    beach.corruption(&name, |bytes| bytes[64 + 200] ^= 0xa5);
+    beach.change(&name, |bytes| bytes[64 + 200] ^= 0xa5);
     let bad = format!("sand/{name}");
-    assert_eq!(beach.run(WAL, &["salvage", &bad, "-o", "good.wal"]).code, 6);
-    let size = std::fs::metadata(beach.path(&name)).expect("the log").len();
-    let mut good = std::fs::read(beach.home().join("good.wal")).expect("the new log");
+    assert_eq!(beach.tool(WAL, &["salvage", &bad, "-o", "good.wal"]).code, 6);
+    let size = std::fs::metadata(beach.db_path(&name)).expect("the log").len();
+    let mut good = std::fs::read(beach.path("good.wal")).expect("the new log");
     // Pad the file to the size in the manifest, or it would be rejected before it is read.
     good.resize(good.len().max(size as usize), 0);
-    std::fs::write(beach.path(&name), good).expect("the log");
+    std::fs::write(beach.db_path(&name), good).expect("the log");
     for words in [&["--db", "sand", "scan"][..], &["--db", "sand", "put", "a", "b"]] {
-        let ran = beach.run(BEACH, words);
+        let ran = beach.tool(BEACH, words);
         assert_eq!((ran.code, ran.out.as_str()), (3, ""), "{}", ran.err);
         assert!(ran.err.contains("gap"), "{}", ran.err);
     }
@@ -210,18 +210,18 @@ fn a_store_does_not_open_with_a_gap() {
 /// Only the header and the manifest have the id that verifies the frames, and a loose WAL has lost both.
 #[test]
 fn a_loose_wal_without_its_first_sector_keeps_the_later_writes() {
-    let beach = Beach::wal_of(200);
-    let mut bytes = std::fs::read(beach.path(&wal(&beach))).expect("the WAL");
+    let beach = TestDir::wal_of(200);
+    let mut bytes = std::fs::read(beach.db_path(&wal(&beach))).expect("the WAL");
     bytes[..512].fill(0);
-    std::fs::write(beach.home().join("loose.wal"), bytes).expect("a copy");
-    let whole = beach.run(WAL, &["--json", &format!("sand/{}", wal(&beach))]).of_kind("frame");
+    std::fs::write(beach.path("loose.wal"), bytes).expect("a copy");
+    let whole = beach.tool(WAL, &["--json", &format!("sand/{}", wal(&beach))]).of_kind("frame");
     let is_kept = |frame: &&serde_json::Value| {
         frame["kind"] == "batch" && frame["offset"].as_u64() >= Some(512)
     };
 
-    let ran = beach.run(WAL, &["salvage", "loose.wal", "-o", "good.wal"]);
+    let ran = beach.tool(WAL, &["salvage", "loose.wal", "-o", "good.wal"]);
     assert_eq!(ran.code, 6, "{}{}", ran.out, ran.err);
-    let kept = beach.run(WAL, &["--json", "good.wal"]).of_kind("op");
+    let kept = beach.tool(WAL, &["--json", "good.wal"]).of_kind("op");
     assert_eq!(kept.len(), whole.iter().filter(is_kept).count());
     assert!(kept.len() > 190);
 }

@@ -14,6 +14,8 @@ use jsonschema::Validator;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use crate::support::RunResult;
+
 fn folder() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/json")
 }
@@ -67,6 +69,13 @@ fn violation(name: &str, object: &Value) -> Option<String> {
     let unknown = object.as_object().expect("an object").keys();
     let mut unknown = unknown.filter(|field| definition["properties"].get(field).is_none());
     unknown.next().map(|field| format!("{kind}: the field {field} is in no schema"))
+}
+
+impl RunResult {
+    /// Checks standard output against `docs/json/NAME.schema.json`.
+    pub(crate) fn assert_valid(&self, name: &str) {
+        assert_valid(name, self.text());
+    }
 }
 
 /// Panics unless each line matches `docs/json/NAME.schema.json`.

@@ -11,9 +11,9 @@ use beachdb::vfs::{Access, Vfs};
 use beachdb::{Error, Options};
 
 use super::histories::Pairs;
-use super::stores::{BEACH, Beach, SST};
+use super::stores::SST;
 use crate::engine::history::{DIR, content_of};
-use crate::support::by_tier;
+use crate::support::{BEACH, TestDir, by_tier};
 
 /// The directory for the repaired store.
 const NEW: &str = "/beach/new";
@@ -95,22 +95,22 @@ fn repair_saves_all_that_the_dump_shows_of_a_truncated_table() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn only_the_truncated_part_is_lost() {
-    let beach = Beach::wal_of(3000);
-    let db = Options::new().old_logs_size(0).open(beach.store()).expect("open");
+    let beach = TestDir::wal_of(3000);
+    let db = Options::new().old_logs_size(0).open(beach.db()).expect("open");
     db.flush().and(db.close()).expect("flush");
     let name = beach.names(".sst").remove(0);
-    beach.corruption(&name, |bytes| bytes.truncate(bytes.len() / 2));
-    let dump = beach.run(SST, &["--json", "--entries", &format!("sand/{name}")]);
+    beach.change(&name, |bytes| bytes.truncate(bytes.len() / 2));
+    let dump = beach.tool(SST, &["--json", "--entries", &format!("sand/{name}")]);
     let entries = dump.of_kind("entry");
     let last = entries.last().expect("an entry")["key"].as_str().expect("a key").to_owned();
-    let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
+    let ran = beach.tool(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
     ran.assert_valid("repair");
     let losses = ran.of_kind("loss");
     assert_eq!((ran.code, losses.len()), (6, 1), "{}", ran.out);
     assert_eq!((&losses[0]["first"], &losses[0]["last"]), (&last.into(), &"key02999".into()));
     assert_eq!(losses[0]["ops"], 3000 - entries.len());
     for store in ["sand", "new"] {
-        let found = beach.run(BEACH, &["--db", store, "--json", "find", "--prefix", "key"]);
+        let found = beach.tool(BEACH, &["--db", store, "--json", "find", "--prefix", "key"]);
         let in_tables = found.of_kind("found").into_iter().filter(|it| it["dead"] != "old_log");
         assert_eq!(in_tables.count(), entries.len(), "{store}: {}", found.err);
     }

@@ -10,7 +10,7 @@ fn a_restore_returns_the_data_of_the_newest_or_of_the_named_backup() {
     let newest = shop.run("beach --db shop backup backups");
     shop.assert_holds_all(&newest);
     shop.run(&format!("beach check {newest}; beach --db earlier restore {older}"));
-    earlier.assert_in(&shop.path("earlier"));
+    earlier.assert_in(&shop.dir.path("earlier"));
     shop.run("mv shop shop-old; beach --db shop restore backups; rm -r shop-old backups");
     shop.write_more();
     shop.assert_holds_all("shop");
@@ -28,7 +28,7 @@ fn the_backups_that_keep_leaves_are_complete() {
     shop.run("rm -r shop");
     assert_eq!(shop.run("ls -d backups/2*").lines().count(), 2);
     for (name, contents) in &backups[1..] {
-        contents.assert_in(&shop.path(name));
+        contents.assert_in(&shop.dir.path(name));
     }
 }
 
@@ -39,7 +39,7 @@ fn a_checkpoint_keeps_its_data_while_the_store_changes() {
     shop.run("beach --db shop checkpoint shop-before");
     shop.write_more();
     shop.run("beach --db shop compact");
-    before.assert_in(&shop.path("shop-before"));
+    before.assert_in(&shop.dir.path("shop-before"));
     shop.assert_holds_all("shop");
 }
 

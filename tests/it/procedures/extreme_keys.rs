@@ -32,10 +32,10 @@ fn every_copy_of_a_store_with_extreme_keys_is_exact_and_can_be_compacted() {
     for seed in chosen_seeds("BEACH_EXTREME_KEYS", 40..by_tier(41, 48)) {
         let ExtremeStore { disk, mut content } = run_history(seed);
         let shop = Shop::empty();
-        fs::create_dir(shop.path("shop")).expect("a directory");
+        fs::create_dir(shop.dir.db()).expect("a directory");
         for (path, bytes) in disk.dump() {
             if let Ok(name) = path.strip_prefix(DIR) {
-                fs::write(shop.path("shop").join(name), bytes).expect("a file");
+                fs::write(shop.dir.db().join(name), bytes).expect("a file");
             }
         }
 
@@ -47,7 +47,7 @@ fn every_copy_of_a_store_with_extreme_keys_is_exact_and_can_be_compacted() {
 
         for line in COPIES {
             shop.run(&format!("rm -rf copy; {line}; beach --db copy compact; beach check copy"));
-            let copy = Db::open_read_only(shop.path("copy")).expect("the copy");
+            let copy = Db::open_read_only(shop.dir.path("copy")).expect("the copy");
             let mut found = content_of(&copy);
             if line.contains("changes") {
                 // The change feed also names a keyspace whose keys have all been deleted.

@@ -13,7 +13,7 @@ fn column_families_become_keyspaces_with_the_data_that_rocksdb_lists() {
     shop.run_with_status("beach --db rocks dump --trust-comparator > rocks.ndjson", 6);
     shop.run_with_status("beach -q --db shore load --lenient rocks.ndjson", 6);
     let mut lines = Vec::new();
-    for ((keyspace, key), (value, attributes)) in Contents::read(&shop.path("shore")).entries {
+    for ((keyspace, key), (value, attributes)) in Contents::read(&shop.dir.path("shore")).entries {
         assert_eq!(attributes.expires_ms, None);
         lines.push(format!("{keyspace} {} {:08x}\n", hex::encode(key), crc32fast::hash(&value)));
     }

@@ -32,7 +32,7 @@ fn a_repair_with_a_backup_loses_nothing() {
     let mut shop = Shop::new();
     shop.run("beach --db shop compact --erase-history; beach --db shop backup backups");
     shop.write_more();
-    corrupt(&files(&shop.path("shop"), ".sst")[0], 100, b"sand");
+    corrupt(&files(&shop.dir.db(), ".sst")[0], 100, b"sand");
     shop.run_with_status("beach repair shop", 6);
     repair_and_replace(&mut shop, "--with backups");
 }
@@ -41,7 +41,7 @@ fn a_repair_with_a_backup_loses_nothing() {
 #[test]
 fn a_repair_with_the_retained_wals_loses_nothing() {
     let mut shop = Shop::new();
-    for table in &files(&shop.path("shop"), ".sst") {
+    for table in &files(&shop.dir.db(), ".sst") {
         corrupt(table, 20, b"sand");
     }
     repair_and_replace(&mut shop, "");
@@ -50,7 +50,7 @@ fn a_repair_with_the_retained_wals_loses_nothing() {
 #[test]
 fn a_store_has_all_its_data_after_an_sstable_is_fixed() {
     let shop = Shop::new();
-    let table = &files(&shop.path("shop"), ".sst")[0];
+    let table = &files(&shop.dir.db(), ".sst")[0];
     corrupt(table, 100, &[2]);
     shop.run_with_status("beach check shop", 3);
     shop.run(&format!(
@@ -68,12 +68,12 @@ fn salvaging_a_wal_loses_only_the_corrupt_record() {
     shop.write_more();
     shop.run("beach --db shop put cedar 1");
     shop.expected.put("default", "cedar", "1", Attributes::default());
-    let mut wals = files(&shop.path("shop"), ".wal").into_iter();
+    let mut wals = files(&shop.dir.db(), ".wal").into_iter();
     let (offset, wal) = wals.find_map(|it| Some((offset_of("birch", &it)?, it))).expect("a WAL");
     // Each WAL is read outside the store, so that both dumps name the keyspaces in the same way.
     let operations =
         |file: &str| shop.run(&format!(r#"beach-walDump --ops --json {file} | grep '"t":"op"'"#));
-    fs::copy(&wal, shop.path("intact.wal")).expect("a copy");
+    fs::copy(&wal, shop.dir.path("intact.wal")).expect("a copy");
     let intact = operations("intact.wal");
     assert!(intact.contains("expires_ms"));
     corrupt(&wal, offset, b"sand");

@@ -6,7 +6,7 @@ use super::store::ORDERS;
 use super::{Shop, files, offset_of};
 
 pub(super) fn last_seqno(shop: &Shop) -> String {
-    let db = Db::open_read_only(shop.path("shop")).expect("a store");
+    let db = Db::open_read_only(shop.dir.db()).expect("a store");
     db.snapshot().seqno().to_string()
 }
 
@@ -81,9 +81,8 @@ fn compacting_the_store_erases_deleted_data_and_keeps_the_rest() {
         beach --db shop flush
         beach --db shop --keyspace logins del private-key",
     );
-    let is_in = |suffix| {
-        files(&shop.path("shop"), suffix).iter().any(|it| offset_of("private-", it).is_some())
-    };
+    let is_in =
+        |suffix| files(&shop.dir.db(), suffix).iter().any(|it| offset_of("private-", it).is_some());
     assert!(is_in(".wal.old") && is_in(".sst"));
     shop.run("grep -q private-key shop/MANIFEST-*; beach --db shop compact --erase-history");
     assert!(!is_in(""));

@@ -78,7 +78,7 @@ fn a_migration_from_redis_keeps_databases_and_expiry_times() {
         shop.expected.put(name, key, value, Attributes { tag: 0, ..attributes });
     }
 
-    fs::write(shop.path("commands"), commands).expect("a file");
+    fs::write(shop.dir.path("commands"), commands).expect("a file");
     let mut redis = shop.command("redis-server");
     redis.args(["--port", "0", "--unixsocket", "redis.sock", "--save", "", "--logfile", "log"]);
     let _redis = redis.spawn().expect("it starts");

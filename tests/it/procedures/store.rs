@@ -207,8 +207,8 @@ fn the_store_has_several_keyspaces_ttls_sstables_and_unflushed_writes() {
     assert_eq!(names, "3\ndefault\nfiles\nlogins\nsite settings");
     let expiring = shop.expected.entries.values().filter(|it| it.1.expires_ms.is_some());
     assert!(expiring.count() > 400 && shop.expected.entries.len() > 1500);
-    assert!(files(&shop.path("shop"), ".sst").len() >= 2);
-    assert!(files(&shop.path("shop"), ".wal").iter().any(|it| offset_of("round:2", it).is_some()));
+    assert!(files(&shop.dir.db(), ".sst").len() >= 2);
+    assert!(files(&shop.dir.db(), ".wal").iter().any(|it| offset_of("round:2", it).is_some()));
 }
 
 /// Each copy differs from the store in one detail of a dump, and has all of its keys and values.
@@ -220,6 +220,6 @@ fn the_comparison_notices_a_lost_ttl_and_a_changed_keyspace_name() {
         awk '!done && sub(/,"expires_ms":[0-9]*/, "") { done = 1 } 1' entries | beach --db ttl load
         sed 's/"keyspace":"files"/"keyspace":"other"/' entries | beach --db name load"#,
     );
-    assert_eq!(shop.expected.differences(&shop.path("ttl")).len(), 1);
-    assert_eq!(shop.expected.differences(&shop.path("name")).len(), 2);
+    assert_eq!(shop.expected.differences(&shop.dir.path("ttl")).len(), 1);
+    assert_eq!(shop.expected.differences(&shop.dir.path("name")).len(), 2);
 }

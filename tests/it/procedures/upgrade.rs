@@ -30,7 +30,7 @@ fn an_upgrade_keeps_all_data_and_a_rollback_returns_the_data_of_the_backup() {
         shop.run("beach --db shop compact");
         shop.assert_holds_all("shop");
         shop.run("mv shop shop-new; beach --db shop restore backup");
-        before.assert_in(&shop.path("shop"));
+        before.assert_in(&shop.dir.db());
     }
 }
 
@@ -56,7 +56,7 @@ fn a_store_returns_from_format_4_to_format_3_with_all_its_data() {
     shop.run("beach --db shop compact --compression lz4");
     let backup = shop.run("beach --db shop backup backups");
     assert_eq!(format_of(&shop, &backup), "format 3");
-    for table in super::files(&shop.path(&backup), ".sst") {
+    for table in super::files(&shop.dir.path(&backup), ".sst") {
         let bytes = std::fs::read(table).expect("an SSTable");
         assert!(bytes[bytes.len() - 20] < 4, "the version in the footer");
     }

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::Value;
 
 use super::http::{HTTP, http_call};
-use super::service::beach;
 use super::{Connection, ServerProcess, served, until};
+use crate::server::beach;
 
 pub(crate) fn entry(number: usize) -> String {
     format!("log:{number:020}")
@@ -119,7 +119,7 @@ fn an_append_log_never_reuses_a_key() {
             (server.connect().call(&["KEYS", "log:00000*"]) == "*0\r\n").then_some(())
         });
 
-        assert_eq!(beach(&dir, &["compact"]).0, 0);
+        assert_eq!(beach(&dir, &["compact"]).code, 0);
         add(&server, "?ttl=1ms");
         drop(server);
         server = ServerProcess::start(&dir, HTTP);
@@ -137,12 +137,12 @@ fn an_append_log_never_reuses_a_key() {
 
     // The numbering continues without a server, and also in a copy that has only the entries.
     let (dump, line) = (home.path().join("dump"), home.path().join("line"));
-    std::fs::write(&dump, beach(&dir, &["dump"]).1).expect("a file");
+    std::fs::write(&dump, beach(&dir, &["dump"]).out).expect("a file");
     std::fs::write(&line, r#"{"op":"append","prefix":"log:","value":"v"}"#).expect("a file");
     let copy = home.path().join("copy");
-    assert_eq!(beach(&copy, &["load", dump.to_str().expect("text")]).0, 0);
+    assert_eq!(beach(&copy, &["load", dump.to_str().expect("text")]).code, 0);
     for dir in [&dir, &copy] {
-        assert_eq!(beach(dir, &["apply", line.to_str().expect("text")]).1, entry(11) + "\n");
+        assert_eq!(beach(dir, &["apply", line.to_str().expect("text")]).out, entry(11) + "\n");
     }
 }
 

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use beachdb::server::{RespClient, RespValue};
 
-use super::service::beach;
 use super::{ServerProcess, beach_as_nobody, chown_to_nobody, served};
+use crate::server::beach;
+use crate::support::RunResult;
 use crate::support::process::Command;
 use crate::support::skips::{Need, probe, skip};
 
@@ -20,10 +21,10 @@ pub(super) fn store() -> (tempfile::TempDir, PathBuf) {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
     for key in ["a", "b"] {
-        assert_eq!(beach(&dir, &["put", key, &"1".repeat(3000)]).0, 0);
+        assert_eq!(beach(&dir, &["put", key, &"1".repeat(3000)]).code, 0);
     }
-    assert_eq!(beach(&dir, &["flush"]).0, 0);
-    assert_eq!(beach(&dir, &["put", "c", "1"]).0, 0);
+    assert_eq!(beach(&dir, &["flush"]).code, 0);
+    assert_eq!(beach(&dir, &["put", "c", "1"]).code, 0);
     (home, dir)
 }
 
@@ -33,7 +34,8 @@ pub(super) fn text(path: &Path) -> &str {
 
 /// Makes a backup and returns its path.
 pub(super) fn back_up(dir: &Path, backups: &Path, options: &[&str]) -> PathBuf {
-    let (code, path, error) = beach(dir, &[&["backup", text(backups)], options].concat());
+    let RunResult { code, out: path, err: error, .. } =
+        beach(dir, &[&["backup", text(backups)], options].concat());
     assert_eq!(code, 0, "{error}");
     path.trim_end().into()
 }
@@ -112,8 +114,8 @@ fn a_backup_of_a_busy_server_holds_every_acknowledged_write() {
         }
         let before = answered.load(Ordering::Acquire);
         let (made, then) = (make(), home.path().join(format!("then{index}")));
-        assert_eq!(beach(&then, &["restore", text(&made)]).0, 0);
-        let [a, b] = ["a", "b"].map(|key| beach(&then, &["get", key]).1);
+        assert_eq!(beach(&then, &["restore", text(&made)]).code, 0);
+        let [a, b] = ["a", "b"].map(|key| beach(&then, &["get", key]).out);
         assert_eq!(a, b);
         assert!(a[..6].parse::<u64>().expect("a number") >= before, "{before}: {}", &a[..6]);
     }
@@ -145,7 +147,7 @@ fn a_backup_takes_space_only_for_new_tables() {
         assert_ne!(file(&largest_table(&first)), file(&largest_table(&dir)));
         let second = back_up(&dir, &backups, &[]);
         assert_eq!(file(&largest_table(&first)), file(&largest_table(&second)));
-        let (_, line, _) = beach(&dir, &["backup", text(&backups), "--json"]);
+        let line = beach(&dir, &["backup", text(&backups), "--json"]).out;
         assert!(line.contains(r#""tables":2,"new":1,"linked":1,"#), "{line}");
         // Another store's table with the same number is a different table.
         fs::remove_file(backups.join("LOCK")).expect("removed");
@@ -164,20 +166,20 @@ fn corrupt_files_are_neither_restored_nor_backed_up() {
     let (backups, then) = (home.path().join("backups"), home.path().join("then"));
     let made = [0; 3].map(|_| back_up(&dir, &backups, &[]));
     corruption(&largest_table(&made[2]));
-    let (code, out, error) = beach(&then, &["restore", text(&backups)]);
+    let RunResult { code, out, err: error, .. } = beach(&then, &["restore", text(&backups)]);
     assert_eq!((code, out.as_str()), (3, ""), "{error}");
     assert!(error.contains(text(&largest_table(&made[2]))), "{error}");
     assert!(error.ends_with(&format!("restore {}\n", made[1].display())), "{error}");
     assert!(!then.exists());
     corruption(&made[0].join("CURRENT"));
-    let (code, _, error) = beach(&then, &["restore", text(&made[0])]);
+    let RunResult { code, err: error, .. } = beach(&then, &["restore", text(&made[0])]);
     assert!(code == 3 && error.contains(" repair -o "), "{error}");
-    assert_eq!(beach(&then, &["restore", text(&made[1])]).0, 0);
+    assert_eq!(beach(&then, &["restore", text(&made[1])]).code, 0);
     assert_eq!(beach(&then, &["scan"]), beach(&dir, &["scan"]));
 
     corruption(&largest_table(&dir));
     let fresh = home.path().join("fresh");
-    let (code, _, error) = beach(&dir, &["backup", text(&fresh)]);
+    let RunResult { code, err: error, .. } = beach(&dir, &["backup", text(&fresh)]);
     let table = largest_table(&dir).canonicalize().expect("a file");
     assert!(code == 3 && error.contains(text(&table)), "{error}");
     assert_eq!(names(&fresh), ["LOCK"]);
@@ -210,13 +212,14 @@ fn an_interrupted_backup_is_not_treated_as_a_backup() {
     // Simulate an unfinished backup that is complete but was never verified.
     let left = backups.join("unfinished");
     let _ = fs::remove_dir_all(&left);
-    assert_eq!(beach(&dir, &["checkpoint", text(&left)]).0, 0);
+    assert_eq!(beach(&dir, &["checkpoint", text(&left)]).code, 0);
     for name in names(&backups).iter().filter(|name| name.contains('Z')) {
-        assert_eq!(beach(&backups.join(name), &["check"]).0, 0, "{name}");
+        assert_eq!(beach(&backups.join(name), &["check"]).code, 0, "{name}");
         fs::remove_dir_all(backups.join(name)).expect("removed");
     }
 
-    let (code, _, error) = beach(&home.path().join("then"), &["restore", text(&backups)]);
+    let RunResult { code, err: error, .. } =
+        beach(&home.path().join("then"), &["restore", text(&backups)]);
     assert!(
         code == 5 && error.contains("not a BeachDB backup: the directory contains no backups"),
         "{error}"
@@ -251,7 +254,8 @@ fn only_old_backups_are_removed() {
     assert_eq!(names(&foreign), ["CURRENT", "notes.txt"]);
     // Rotation on behalf of another store is refused, and removes none of these backups.
     let (_other_home, other) = store();
-    let (code, _, error) = beach(&other, &["backup", text(&backups), "--keep", "1"]);
+    let RunResult { code, err: error, .. } =
+        beach(&other, &["backup", text(&backups), "--keep", "1"]);
     assert!(code == 2 && error.contains("choose another directory"), "{error}");
     assert!(made[4].exists());
 }
@@ -263,7 +267,7 @@ fn a_backup_succeeds_despite_leftovers_owned_by_root() {
     let (home, dir) = store();
     let backups = home.path().join("backups");
     let (old, left) = (back_up(&dir, &backups, &[]), backups.join("unfinished"));
-    assert_eq!(beach(&dir, &["checkpoint", text(&left)]).0, 0);
+    assert_eq!(beach(&dir, &["checkpoint", text(&left)]).code, 0);
     if !chown_to_nobody(home.path()) {
         return;
     }
@@ -286,10 +290,10 @@ fn a_backup_succeeds_despite_leftovers_owned_by_root() {
         assert!(remains[0].contains("unfinished") && remains[1].contains(text(&old)), "{error}");
 
         let made = PathBuf::from(String::from_utf8(made.stdout).expect("text").trim_end());
-        assert_eq!(beach(&made, &["check"]).0, 0);
+        assert_eq!(beach(&made, &["check"]).code, 0);
         assert_eq!(names(&backups).len(), 4, "{round}: {:?}", names(&backups));
     }
-    assert_eq!(beach(&old, &["check"]).0, 0);
+    assert_eq!(beach(&old, &["check"]).code, 0);
 
     // Root can tidy up.
     back_up(&dir, &backups, &["--keep", "1"]);
@@ -300,9 +304,10 @@ fn a_backup_succeeds_despite_leftovers_owned_by_root() {
 fn a_restore_refuses_to_pass_over_a_newer_backup_that_is_incomplete() {
     let (home, dir) = store();
     let backups = home.path().join("backups");
-    let [_, newer] = [(); 2].map(|()| beach(&dir, &["backup", text(&backups)]).1);
+    let [_, newer] = [(); 2].map(|()| beach(&dir, &["backup", text(&backups)]).out);
     std::fs::remove_file(Path::new(newer.trim()).join("CURRENT")).expect("it was there");
-    let (code, _, error) = beach(&home.path().join("then"), &["restore", text(&backups)]);
+    let RunResult { code, err: error, .. } =
+        beach(&home.path().join("then"), &["restore", text(&backups)]);
     assert!(code == 2 && error.contains(&format!("{}, is incomplete", newer.trim())), "{error}");
     assert!(!home.path().join("then").exists());
 }
@@ -344,11 +349,11 @@ fn backup_and_restore_refuse_an_occupied_destination() {
         (["restore", text(&dir)], 2, "it holds a store"),
         (["restore", text(&backups)], 2, "it holds a store"),
     ] {
-        let (code, out, error) = beach(&dir, &words);
+        let RunResult { code, out, err: error, .. } = beach(&dir, &words);
         assert_eq!((code, out.as_str()), (status, ""), "{words:?}: {error}");
         assert!(error.contains(why), "{words:?}: {error}");
     }
-    let (code, _, error) = beach(home.path(), &["restore", text(&backups)]);
+    let RunResult { code, err: error, .. } = beach(home.path(), &["restore", text(&backups)]);
     assert!(code == 2 && error.contains("it holds "), "{error}");
     assert_eq!(beach(&dir, &["scan"]), before);
     assert!(!dir.join("within").exists());
@@ -361,14 +366,15 @@ fn a_store_that_is_named_like_an_unfinished_backup_is_not_removed() {
     let (home, dir) = store();
     let own = home.path().join("stores/unfinished");
     fs::create_dir(home.path().join("stores")).expect("a directory");
-    assert_eq!(beach(&own, &["put", "draft", "1"]).0, 0);
+    assert_eq!(beach(&own, &["put", "draft", "1"]).code, 0);
 
     // The first refusal must not turn the directory into one for backups.
     for _ in 0..2 {
-        let (code, _, error) = beach(&dir, &["backup", text(&home.path().join("stores"))]);
+        let RunResult { code, err: error, .. } =
+            beach(&dir, &["backup", text(&home.path().join("stores"))]);
         assert!(code == 2 && error.contains("it holds unfinished"), "{code} {error}");
     }
-    assert_eq!(beach(&own, &["get", "draft"]).1, "1\n");
+    assert_eq!(beach(&own, &["get", "draft"]).out, "1\n");
 }
 
 /// Files are synced with `fdatasync`, so the failing `fsync` affects only directories.

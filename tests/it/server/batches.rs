@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::http::{HTTP, http_call};
 use super::served;
-use super::service::beach;
-use crate::support::by_tier;
+use crate::server::beach;
+use crate::support::{RunResult, by_tier};
 
 /// Generates a random operation. There are few keys and values, so that conditions often hold and
 /// ranges often cover keys.
@@ -50,7 +50,7 @@ fn operation(random: &mut SplitMix64, is_first: bool) -> Value {
 
 /// Returns the sorted records of all keyspaces except the server's internal one.
 fn contents(dir: &Path) -> Vec<String> {
-    let (status, dump, errors) = beach(dir, &["dump"]);
+    let RunResult { code: status, out: dump, err: errors, .. } = beach(dir, &["dump"]);
     assert_eq!(status, 0, "{errors}");
     let is_record = |line: &&str| line.contains("\"entry\"") && !line.contains("beach server");
     let mut records: Vec<String> = dump.lines().filter(is_record).map(str::to_owned).collect();
@@ -64,7 +64,7 @@ fn random_batches_have_the_same_effect_on_every_path() {
     let ((by_socket, _server), (by_http, server)) = (served(&[]), served(HTTP));
     let (alone, file) = (by_socket.path().join("alone"), by_socket.path().join("batch"));
     let (by_socket, by_http) = (by_socket.path().join("sand"), by_http.path().join("sand"));
-    assert_eq!(beach(&alone, &["apply", "/dev/null"]).0, 0);
+    assert_eq!(beach(&alone, &["apply", "/dev/null"]).code, 0);
 
     let (mut random, mut seen) = (SplitMix64::new(52), [0; 3]);
     for _ in 0..by_tier(40, 200) {
@@ -74,8 +74,9 @@ fn random_batches_have_the_same_effect_on_every_path() {
         std::fs::write(&file, &batch).expect("a file");
 
         let words = ["apply", "-q", "--require-commit", file.to_str().expect("text")];
-        let (status, printed, errors) = beach(&alone, &words);
-        assert_eq!(beach(&by_socket, &words), (status, printed.clone(), errors), "{batch}");
+        let ran = beach(&alone, &words);
+        assert_eq!(beach(&by_socket, &words), ran, "{batch}");
+        let RunResult { code: status, out: printed, .. } = ran;
 
         let answer = http_call(&server, "POST /v1/batch", &batch);
         assert_eq!(answer.status, [200, 412, 400][status as usize], "{batch}{}", answer.body);
@@ -104,7 +105,8 @@ fn a_change_feed_can_be_applied_through_a_server() {
     let [source, copy, file] = ["source", "sand", "lines"].map(|name| home.path().join(name));
     let run = |dir: &Path, words: &[&str], lines: &str| {
         std::fs::write(&file, lines).expect("a file");
-        let (status, out, errors) = beach(dir, &[words, &[file.to_str().expect("text")]].concat());
+        let RunResult { code: status, out, err: errors, .. } =
+            beach(dir, &[words, &[file.to_str().expect("text")]].concat());
         assert_eq!(status, 0, "{errors}");
         out
     };
@@ -112,20 +114,20 @@ fn a_change_feed_can_be_applied_through_a_server() {
     let append = "{\"op\":\"append\",\"prefix\":\"log:\",\"value\":\"\",\"keyspace\":\"events\"}\n";
     run(&source, &["--in", "users", "load"], "ada\t1\n");
     run(&source, &["apply"], &append.repeat(3));
-    assert_eq!(beach(&source, &["--in", "events", "del", "--prefix", "log:"]).0, 0);
+    assert_eq!(beach(&source, &["--in", "events", "del", "--prefix", "log:"]).code, 0);
 
-    let first = beach(&source, &["changes"]).1;
+    let first = beach(&source, &["changes"]).out;
     run(&copy, &["apply"], &first);
 
     let commit: Value =
         serde_json::from_str(first.lines().last().expect("a commit")).expect("JSON");
-    assert_eq!(beach(&source, &["keyspaces", "--drop", "users"]).0, 0);
-    assert_eq!(beach(&source, &["put", "later", "1"]).0, 0);
+    assert_eq!(beach(&source, &["keyspaces", "--drop", "users"]).code, 0);
+    assert_eq!(beach(&source, &["put", "later", "1"]).code, 0);
     let since = ["changes", "--since", commit["position"].as_str().expect("a position")];
-    run(&copy, &["apply"], &beach(&source, &since).1);
+    run(&copy, &["apply"], &beach(&source, &since).out);
     assert_eq!(contents(&copy), contents(&source));
     assert_eq!(run(&copy, &["apply"], append), "log:00000000000000000004\n");
 
     run(&copy, &["load"], "loaded\tthrough the server\n");
-    assert_eq!(beach(&copy, &["get", "loaded"]).1, "through the server\n");
+    assert_eq!(beach(&copy, &["get", "loaded"]).out, "through the server\n");
 }

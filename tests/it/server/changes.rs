@@ -9,15 +9,15 @@ use serde_json::Value;
 
 use super::http::http_call;
 use super::{ServerProcess, served};
+use crate::support::RunResult;
 use crate::support::process::Command;
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
 /// Runs a shell command line in `dir`, and returns its exit status and standard output.
-fn shell(dir: &Path, line: &str) -> (i32, String) {
+fn shell(dir: &Path, line: &str) -> RunResult {
     let line = line.replace("beach ", "beach -q ");
-    let ran = Command::new("sh").args(["-c", &line]).current_dir(dir).output().expect("a shell");
-    (ran.status.code().expect("a status"), String::from_utf8(ran.stdout).expect("text"))
+    RunResult::of_text(Command::new("sh").args(["-c", &line]).current_dir(dir))
 }
 
 /// Returns the change feed position in the last of these lines.
@@ -57,9 +57,10 @@ fn applying_the_change_feed_reproduces_the_store() {
         let copy = |lines: &str| {
             std::fs::write(home.path().join("lines"), lines).expect("a file");
             let line = "beach --db copy apply --batch 0 lines && beach diff sand copy";
-            assert_eq!(shell(home.path(), line), (0, String::new()));
+            shell(home.path(), line).expect(0).prints("");
         };
-        let (status, printed) = shell(home.path(), "beach --db sand changes");
+        let RunResult { code: status, out: printed, .. } =
+            shell(home.path(), "beach --db sand changes");
         let first = http_call(&server, "GET /v1/changes", "").body;
         assert!(status == 0 && printed == first, "{printed}");
         copy(&first);
@@ -67,7 +68,7 @@ fn applying_the_change_feed_reproduces_the_store() {
         client.call(&["FLUSHDB"]);
         drop(server);
         assert_eq!(
-            shell(home.path(), r"printf 'a\t7\nz\t8\n' | beach --db sand load --sorted -").0,
+            shell(home.path(), r"printf 'a\t7\nz\t8\n' | beach --db sand load --sorted -").code,
             0
         );
         let server = ServerProcess::start(&home.path().join("sand"), &options);
@@ -116,13 +117,13 @@ fn a_consumer_must_resync_after_a_restore_or_repair() {
     let run = |line: &str| shell(home.path(), line);
     let made =
         run("beach --db sand put a 1 && beach --db sand backup all && beach --db sand changes");
-    let position = position(&made.1);
-    assert_eq!(run("cp -r sand hurt; rm hurt/CURRENT; beach --db hurt repair -o mended").0, 0);
-    assert_eq!(run(&format!("beach --db mended changes --since {position}")).0, 4);
-    assert_eq!(run("beach --db sand changes --since yesterday").0, 2);
+    let position = position(&made.out);
+    assert_eq!(run("cp -r sand hurt; rm hurt/CURRENT; beach --db hurt repair -o mended").code, 0);
+    assert_eq!(run(&format!("beach --db mended changes --since {position}")).code, 4);
+    assert_eq!(run("beach --db sand changes --since yesterday").code, 2);
     let line = "{ beach --db sand changes --since now -f; echo $?; } |
         { read begun; mv sand before; beach --db sand restore all > /dev/null; cat; }";
-    assert_eq!(run(line).1, "4\n");
+    assert_eq!(run(line).out, "4\n");
     let server = ServerProcess::start(&home.path().join("sand"), HTTP);
     let gone = http_call(&server, &format!("GET /v1/changes?since={position}"), "");
     assert!(gone.status == 410 && gone.body.contains("resync"), "{}", gone.body);
@@ -134,7 +135,7 @@ fn the_change_feed_requires_permission_to_read_all_keys() {
     let home = tempfile::tempdir().expect("a directory");
     let users = "echo open > secret; beach user users all --role read --password-file secret &&
         beach user users some --role write --prefix a --password-file secret";
-    assert_eq!(shell(home.path(), users).0, 0);
+    assert_eq!(shell(home.path(), users).code, 0);
     let users = home.path().join("users");
     let options = [HTTP, &["--users", users.to_str().expect("text")]].concat();
     let server = ServerProcess::start(&home.path().join("sand"), &options);

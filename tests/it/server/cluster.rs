@@ -34,8 +34,8 @@ use crate::inspect::schema::assert_valid;
 use crate::server::append_logs::{append, entry, follow};
 use crate::server::http::http_call;
 use crate::server::{Connection, ServerProcess, free_port, init_cluster, until};
-use crate::support::copy_dir;
 use crate::support::process::Command;
+use crate::support::{MINUTE, RunResult, bare, copy_dir};
 
 /// An election timeout that a busy machine does not reach.
 const PATIENT: [&str; 2] = ["--election-timeout", "5s"];
@@ -117,12 +117,12 @@ impl TestCluster {
 
     /// Runs `beach` on a server's store, and returns the exit status, standard output and standard
     /// error.
-    fn beach(&self, number: usize, words: &[&str]) -> (i32, String, String) {
+    fn beach(&self, number: usize, words: &[&str]) -> RunResult {
         beach(&self.dir(number), words)
     }
 
     fn status(&self, number: usize) -> Value {
-        let (_, out, _) = self.beach(number, &["cluster", "status", "--json"]);
+        let out = self.beach(number, &["cluster", "status", "--json"]).out;
         assert_valid("cluster", &out);
         out.lines().last().and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default()
     }
@@ -137,7 +137,7 @@ impl TestCluster {
 
     fn wait_for_voters(&self, count: usize) {
         until("all have a vote", || {
-            let (_, out, _) = self.beach(1, &["cluster", "status", "--json"]);
+            let out = self.beach(1, &["cluster", "status", "--json"]).out;
             let votes = out.matches(r#""leads""#).count() + out.matches(r#""follows""#).count();
             (votes == count).then_some(())
         });
@@ -154,17 +154,8 @@ impl TestCluster {
     }
 }
 
-fn beach(dir: &Path, words: &[&str]) -> (i32, String, String) {
-    let mut command = Command::new("beach");
-    let output = command
-        .arg("--db")
-        .arg(dir)
-        .args(words)
-        .timeout(Duration::from_secs(60))
-        .output()
-        .expect("it runs");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    (output.status.code().expect("an exit"), text(output.stdout), text(output.stderr))
+fn beach(dir: &Path, words: &[&str]) -> RunResult {
+    RunResult::of_text(bare().arg("--db").arg(dir).args(words).timeout(MINUTE))
 }
 
 /// Every server serves the same data, even after the leader is killed, and so does the old leader
@@ -189,8 +180,9 @@ fn three_servers_serve_the_same_data() {
     assert_eq!(replies, ["+OK\r\n", "+QUEUED\r\n", "*1\r\n:1\r\n"]);
 
     // A command fails with status 5 if the leader changes meanwhile.
-    let got = until("a reply", || Some(servers.beach(2, &["get", "n"])).filter(|ran| ran.0 != 5));
-    assert_eq!(got, (0, "1\n".to_owned(), String::new()));
+    let got =
+        until("a reply", || Some(servers.beach(2, &["get", "n"])).filter(|ran| ran.code != 5));
+    got.expect(0).prints("1\n").quietly();
 
     let (leader, figures) = until("the leader's metrics say that it leads", || {
         let leader = servers.leader();
@@ -213,14 +205,14 @@ fn three_servers_serve_the_same_data() {
 fn existing_data_is_replicated_to_servers_that_join() {
     let mut servers = TestCluster::empty();
     for words in [&["put", "old", "1"][..], &["--in", "users", "put", "ada", "2"]] {
-        assert_eq!(servers.beach(1, words).0, 0);
+        assert_eq!(servers.beach(1, words).code, 0);
     }
     servers.join();
     servers.join();
     servers.wait_for_voters(2);
     assert_eq!(servers.call(2, &["GET", "old"]), "$1\r\n1\r\n");
     let found = until("it is in the second one's own files", || {
-        let (status, out, _) = servers.beach(2, &["--in", "users", "scan"]);
+        let RunResult { code: status, out, .. } = servers.beach(2, &["--in", "users", "scan"]);
         (status == 0 && !out.is_empty()).then_some(out)
     });
     assert_eq!(found, "ada\t2\n");
@@ -266,37 +258,41 @@ fn administrator_mistakes_are_reported_and_change_nothing() {
     // without `--join`.
     let new = servers.home.path().join("new");
     let joins = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--join", &first];
-    let (status, _, why) = beach(&new, &[&joins[..], &["--node", "1"]].concat());
+    let RunResult { code: status, err: why, .. } =
+        beach(&new, &[&joins[..], &["--node", "1"]].concat());
     assert!(status == 2 && why.contains("number 1 belongs or belonged to another server"), "{why}");
 
     let full = servers.home.path().join("full");
-    assert_eq!(beach(&full, &["put", "mine", "1"]).0, 0);
-    let (status, _, why) = beach(&full, &[&joins[..], &["--node", "2"]].concat());
+    assert_eq!(beach(&full, &["put", "mine", "1"]).code, 0);
+    let RunResult { code: status, err: why, .. } =
+        beach(&full, &[&joins[..], &["--node", "2"]].concat());
     assert!(status == 2 && why.contains("already contains keys"), "{why}");
-    assert_eq!(beach(&full, &["get", "mine"]).1, "1\n");
+    assert_eq!(beach(&full, &["get", "mine"]).out, "1\n");
 
     let alone = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--node", "2"];
-    let (status, _, why) = beach(&servers.home.path().join("empty"), &alone);
+    let RunResult { code: status, err: why, .. } =
+        beach(&servers.home.path().join("empty"), &alone);
     assert!(status == 2 && why.contains("does not belong to a cluster yet"), "{why}");
     assert!(!servers.home.path().join("empty").exists());
 
     servers.kill(1);
     for words in [&["put", "k", "w"][..], &["compact"], &["serve"]] {
-        let (status, _, why) = servers.beach(1, words);
+        let RunResult { code: status, err: why, .. } = servers.beach(1, words);
         assert!(status == 2 && why.contains("belongs to a cluster"), "{words:?}: {why}");
     }
-    let (status, _, why) = servers.beach(1, &["cluster", "init"]);
+    let RunResult { code: status, err: why, .. } = servers.beach(1, &["cluster", "init"]);
     assert!(status == 2 && why.contains("is already node 1 of a cluster"), "{why}");
-    assert_eq!(servers.beach(1, &["--allow-stale", "get", "k"]).1, "v\n", "it can be read");
+    assert_eq!(servers.beach(1, &["--allow-stale", "get", "k"]).out, "v\n", "it can be read");
 
-    let (status, _, why) = beach(&new, &["serve", "--peer-listen", "192.0.2.1:7381"]);
+    let RunResult { code: status, err: why, .. } =
+        beach(&new, &["serve", "--peer-listen", "192.0.2.1:7381"]);
     assert!(status == 2 && why.contains("--peer-ca"), "{why}");
 
     let secret = servers.home.path().join("secret");
     fs::write(&secret, "tide\n").expect("written");
     let secret = secret.to_str().expect("a name");
     let words = ["serve", "--peer-listen", &own, "--password-file", secret];
-    let (status, _, why) = beach(&new, &words);
+    let RunResult { code: status, err: why, .. } = beach(&new, &words);
     assert!(status == 2 && why.contains("bypass the passwords"), "{why}");
 }
 
@@ -307,7 +303,7 @@ fn servers_authenticate_each_other_with_certificates() {
     let home = tempfile::tempdir().expect("a directory");
     let file = |name: &str| home.path().join(name).to_str().expect("a name").to_owned();
     for name in ["peers", "strangers"] {
-        assert_eq!(beach(home.path(), &["cert", &file(name), "--name", "127.0.0.1"]).0, 0);
+        assert_eq!(beach(home.path(), &["cert", &file(name), "--name", "127.0.0.1"]).code, 0);
     }
     fs::write(file("secret"), "tide\n").expect("written");
 
@@ -323,21 +319,22 @@ fn servers_authenticate_each_other_with_certificates() {
     let own = format!("127.0.0.1:{}", servers.peer_ports[1]);
     let joins = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--node", "2"];
     let joins = [&joins[..], &["--join", &first]].concat();
-    let (status, _, why) = servers.beach(2, &[&joins[..], &known].concat());
+    let RunResult { code: status, err: why, .. } = servers.beach(2, &[&joins[..], &known].concat());
     assert!(status == 2 && why.contains("requires no password from clients"), "{why}");
 
     let [cert, key] = ["strangers.pem", "strangers.key"].map(|it| servers.home.path().join(it));
     let [cert, key] = [&cert, &key].map(|it| it.to_str().expect("a name"));
     let stranger = ["--tls-cert", cert, "--tls-key", key, "--peer-ca", cert];
     for words in [&[][..], &stranger] {
-        let (status, _, why) = servers.beach(2, &[&joins[..], words].concat());
+        let RunResult { code: status, err: why, .. } =
+            servers.beach(2, &[&joins[..], words].concat());
         assert!(status == 2 && why.contains("cannot join the cluster"), "{words:?} {why}");
     }
 
     servers.start(2, &[&guarded[..], &["--node", "2", "--join", &first]].concat());
     servers.wait_for_voters(2);
-    assert_eq!(servers.beach(2, &["put", "k", "v"]).0, 0);
-    assert_eq!(servers.beach(1, &["get", "k"]).1, "v\n");
+    assert_eq!(servers.beach(2, &["put", "k", "v"]).code, 0);
+    assert_eq!(servers.beach(1, &["get", "k"]).out, "v\n");
 }
 
 /// Without this log line, an administrator could not find out why a cluster does not form.
@@ -345,7 +342,7 @@ fn servers_authenticate_each_other_with_certificates() {
 fn a_failed_handshake_between_servers_is_logged() {
     let home = tempfile::tempdir().expect("a directory");
     let file = |name: &str| home.path().join(name).to_str().expect("a name").to_owned();
-    assert_eq!(beach(home.path(), &["cert", &file("peers"), "--name", "127.0.0.1"]).0, 0);
+    assert_eq!(beach(home.path(), &["cert", &file("peers"), "--name", "127.0.0.1"]).code, 0);
     let [cert, key, log, store] = ["peers.pem", "peers.key", "log", "n1"].map(file);
     let own = format!("127.0.0.1:{}", free_port());
     let mut command = Command::new("beach");
@@ -371,7 +368,7 @@ fn peer_certificates_with_host_names_can_be_renewed() {
     let home = tempfile::tempdir().expect("a directory");
     let file = |name: &str| home.path().join(name).to_str().expect("a name").to_owned();
     for name in ["old", "new"] {
-        assert_eq!(beach(home.path(), &["cert", &file(name), "--name", "localhost"]).0, 0);
+        assert_eq!(beach(home.path(), &["cert", &file(name), "--name", "localhost"]).code, 0);
     }
 
     let [cert, key] = ["used.pem", "used.key"].map(file);
@@ -397,10 +394,10 @@ fn peer_certificates_with_host_names_can_be_renewed() {
     let has = |number: usize, value: &str| {
         let dir = home.path().join(format!("n{number}"));
         until("it has the value", || {
-            (beach(&dir, &["scan"]).1 == format!("k\t{value}\n")).then_some(())
+            (beach(&dir, &["scan"]).out == format!("k\t{value}\n")).then_some(())
         });
     };
-    assert_eq!(beach(&home.path().join("n1"), &["put", "k", "1"]).0, 0);
+    assert_eq!(beach(&home.path().join("n1"), &["put", "k", "1"]).code, 0);
     has(2, "1");
 
     use_files("new");
@@ -410,7 +407,7 @@ fn peer_certificates_with_host_names_can_be_renewed() {
     let _other = start(2, &[]);
 
     until("both lead again", || {
-        (beach(&home.path().join("n1"), &["put", "k", "2"]).0 == 0).then_some(())
+        (beach(&home.path().join("n1"), &["put", "k", "2"]).code == 0).then_some(())
     });
     has(2, "2");
 }
@@ -431,11 +428,11 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
     let (dir, copy) = (servers.dir(back), servers.home.path().join("copy"));
     copy_dir(&dir, &copy);
     servers.start(back, &[]);
-    until("it is up to date", || (servers.beach(back, &["scan"]).1 == "k\told\n").then_some(()));
+    until("it is up to date", || (servers.beach(back, &["scan"]).out == "k\told\n").then_some(()));
 
     servers.kill(away);
     assert_eq!(servers.call(leader, &["SET", "k", "new"]), "+OK\r\n");
-    until("it has it", || (servers.beach(back, &["scan"]).1 == "k\tnew\n").then_some(()));
+    until("it has it", || (servers.beach(back, &["scan"]).out == "k\tnew\n").then_some(()));
 
     servers.kill(leader);
     servers.kill(back);
@@ -447,7 +444,7 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
     let own = format!("127.0.0.1:{}", servers.peer_ports[back - 1]);
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     for words in [&again[..], &[&again[..], &["--check-config"]].concat()] {
-        let (status, _, why) = servers.beach(back, words);
+        let RunResult { code: status, err: why, .. } = servers.beach(back, words);
         assert!(status == 2 && why.contains(&format!("cluster remove {back}")), "{status}: {why}");
     }
 
@@ -466,7 +463,7 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
     servers.start(back, &[]);
 
     assert_eq!(servers.call(leader, &["SET", "k", "newest"]), "+OK\r\n");
-    until("it has it", || (servers.beach(back, &["scan"]).1 == "k\tnewest\n").then_some(()));
+    until("it has it", || (servers.beach(back, &["scan"]).out == "k\tnewest\n").then_some(()));
     servers.kill(back);
     restore_in_place(&copy, &dir);
 
@@ -474,7 +471,7 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     let mut messages = Vec::new();
     for wanted in [5, 2] {
-        let (status, _, why) = servers.beach(back, &again);
+        let RunResult { code: status, err: why, .. } = servers.beach(back, &again);
         assert!(status == wanted && why.contains("cluster remove"), "{status}: {why}");
         messages.push(why);
     }
@@ -515,7 +512,7 @@ fn a_server_with_writes_that_the_others_lost_stops() {
         });
     };
     set(&servers, leader, "lost");
-    until("it has it", || (servers.beach(leader, &["scan"]).1 == "lost\t1\n").then_some(()));
+    until("it has it", || (servers.beach(leader, &["scan"]).out == "lost\t1\n").then_some(()));
 
     servers.kill(leader);
     servers.kill(back);
@@ -526,9 +523,9 @@ fn a_server_with_writes_that_the_others_lost_stops() {
 
     let own = format!("127.0.0.1:{}", servers.peer_ports[leader - 1]);
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
-    let (status, _, why) = servers.beach(leader, &again);
+    let RunResult { code: status, err: why, .. } = servers.beach(leader, &again);
     assert!(status == 5 && why.contains("the other servers have lost"), "{status}: {why}");
-    assert_eq!(servers.beach(leader, &["scan", "--allow-stale"]).1, "lost\t1\n");
+    assert_eq!(servers.beach(leader, &["scan", "--allow-stale"]).out, "lost\t1\n");
     servers.remove_as_advised(&why, leader, away);
 }
 
@@ -544,16 +541,17 @@ fn a_server_can_change_its_address_and_stops_when_removed() {
     servers.start(1, &[]);
     assert_eq!(servers.call(2, &["GET", "k"]), "$1\r\nv\r\n");
     let leader = servers.leader();
-    let (status, _, why) = servers.beach(3 - leader, &["cluster", "remove", &leader.to_string()]);
+    let RunResult { code: status, err: why, .. } =
+        servers.beach(3 - leader, &["cluster", "remove", &leader.to_string()]);
     assert_eq!(status, 0, "{why}");
     until("it ends", || {
-        let (_, _, why) = servers.beach(leader, &["cluster", "status"]);
+        let why = servers.beach(leader, &["cluster", "status"]).err;
         why.contains("no server has").then_some(())
     });
     assert_eq!(servers.call(3 - leader, &["GET", "k"]), "$1\r\nv\r\n");
     // The Raft log is protected from command-line writes even when its server is not running.
     let log = servers.dir(leader).join("raft");
-    let (status, _, why) = beach(&log, &["del", "node"]);
+    let RunResult { code: status, err: why, .. } = beach(&log, &["del", "node"]);
     assert!(status == 2 && why.contains("belongs to a cluster"), "{why}");
 }
 
@@ -565,7 +563,7 @@ fn a_copied_store_is_refused_and_a_member_of_another_cluster_ignores_join() {
     copy_dir(&servers.dir(2), &copy);
     let own = format!("127.0.0.1:{}", free_port());
     let serve = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
-    let (status, _, why) = beach(&copy, &serve);
+    let RunResult { code: status, err: why, .. } = beach(&copy, &serve);
     assert!(status == 2 && why.contains("was restored or copied"), "{status} {why}");
     assert_eq!(servers.call(2, &["SET", "k", "v"]), "+OK\r\n");
     let mut others = TestCluster::new(1);
@@ -587,7 +585,7 @@ fn each_server_has_its_own_change_feed() {
     // With NX, a retry after a change of leader adds no second put to the feed.
     servers.call(leader, &["SET", "a", "1", "NX"]);
     let of_leader = until("the put is in the feed", || {
-        Some(servers.beach(leader, &["changes"]).1).filter(|it| it.contains(r#""op":"put""#))
+        Some(servers.beach(leader, &["changes"]).out).filter(|it| it.contains(r#""op":"put""#))
     });
     let first_put = of_leader.lines().find(|it| !it.contains("commit")).expect("a put");
     assert!(first_put.starts_with(r#"{"op":"put","key":"a","#), "{of_leader}");
@@ -598,7 +596,7 @@ fn each_server_has_its_own_change_feed() {
     servers.kill(leader);
     servers.call(servers.leader(), &["SET", "b", "2"]);
     assert_eq!(puts.next().as_deref(), Some(r#"{"op":"put","key":"b","value":"2"}"#));
-    assert_eq!(servers.beach(number, &["changes", "--since", &position(&of_leader)]).0, 4);
+    assert_eq!(servers.beach(number, &["changes", "--since", &position(&of_leader)]).code, 4);
 }
 
 #[test]
@@ -709,18 +707,18 @@ fn conditional_batches_and_append_logs_survive_a_failover() {
         // This batch is too large for one Raft proposal, so none of it may be written.
         let large = format!(r#"{{"op":"put","key":"done","value":"{}"}}"#, "v".repeat(11 << 20));
         assert_eq!(http_call(server, "POST /v1/batch", &format!("{large}\n{large}")).status, 413);
-        assert_eq!(apply().1, format!("{}\n{}\n", entry(1), entry(2)));
+        assert_eq!(apply().out, format!("{}\n{}\n", entry(1), entry(2)));
 
         drop(doomed);
-        until("the batch is refused", || (apply().0 == 1).then_some(()));
+        until("the batch is refused", || (apply().code == 1).then_some(()));
         assert_eq!(until("it is appended", || append(server, "", "last")), entry(3));
         let seen = [(entry(1), "first".to_owned()), (entry(3), "last".to_owned())];
         assert_eq!(follower.join().expect("a follower"), seen);
     });
 
     for number in (1..=3).filter(|it| *it != leader) {
-        assert_eq!(servers.beach(number, &["compact", "--from", "log:"]).0, 0);
-        assert!(servers.beach(number, &["lsm", "--json"]).1.contains(r#""t":"table""#));
+        assert_eq!(servers.beach(number, &["compact", "--from", "log:"]).code, 0);
+        assert!(servers.beach(number, &["lsm", "--json"]).out.contains(r#""t":"table""#));
     }
 }
 
@@ -748,13 +746,10 @@ fn the_documented_recovery_procedures_work() {
     // A disk is lost: the others remove that server, and a new one joins.
     servers.lose(1);
     let leader = servers.leader();
-    assert_eq!(
-        servers.beach(leader, &["cluster", "remove", "1"]),
-        (0, String::new(), String::new())
-    );
+    servers.beach(leader, &["cluster", "remove", "1"]).expect(0).prints("").quietly();
 
     servers.peer_ports[0] = servers.peer_ports[leader - 1];
-    let (status, said, _) = servers.beach(leader, &["cluster", "add"]);
+    let RunResult { code: status, out: said, .. } = servers.beach(leader, &["cluster", "add"]);
     let join = format!("--join 127.0.0.1:{}\n", servers.peer_ports[0]);
     assert!(status == 0 && said.contains("--node 4 ") && said.ends_with(&join), "{said}");
     servers.join();
@@ -765,7 +760,7 @@ fn the_documented_recovery_procedures_work() {
     servers.lose(2);
     servers.lose(3);
     servers.kill(4);
-    let (status, _, said) = servers.beach(4, &["cluster", "recover"]);
+    let RunResult { code: status, err: said, .. } = servers.beach(4, &["cluster", "recover"]);
     assert!(status == 0 && said.contains("cluster init"), "{said}");
     expected.assert_in(&servers.dir(4));
 

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use super::clients::{GO, clients_of};
 use super::http::{HTTP, http_call};
 use super::served;
-use super::service::beach;
 use crate::inspect::schema::assert_valid;
+use crate::server::beach;
+use crate::support::RunResult;
 use crate::support::process::Command;
 use crate::support::skips::require;
 
@@ -73,18 +74,18 @@ fn conditional_batches_behave_the_same_with_and_without_a_server() {
             ("incr key=n ttl=soon", 2, "", "\"ttl\": "),
             ("put key=t value= ttl=soon", 2, "", "\"ttl\": "),
         ] {
-            let (ended, out, errors) = apply(short, &[]);
+            let RunResult { code: ended, out, err: errors, .. } = apply(short, &[]);
             assert_eq!((ended, &*out), (status, printed), "{dir:?}: {short}: {errors}");
             assert!(errors.contains(told), "{dir:?}: {short}: {errors}");
         }
-        assert_eq!(beach(&dir, &["scan"]).1, "at\t1\nl00000000000000000001\tkept\nn\t7\n");
+        assert_eq!(beach(&dir, &["scan"]).out, "at\t1\nl00000000000000000001\tkept\nn\t7\n");
 
         let short = "expect key=at value=0; del key=at; commit; incr key=n; put key=t value= ttl=2h; commit";
-        let (_, out, _) = apply(short, &["--ack", "--json", "--batch", "1"]);
+        let out = apply(short, &["--ack", "--json", "--batch", "1"]).out;
         assert_valid("apply", &out);
         let begin = r#"{"t":"unmet","line":1,"key":"at"} {"t":"result","line":4,"value":8} {"t":"ack","line":6,"#;
         assert!(out.replace('\n', " ").starts_with(begin) && out.contains("\"unmet\":1"), "{out}");
-        assert!(["71", "7200"].iter().any(|it| beach(&dir, &["ttl", "t"]).1.starts_with(it)));
+        assert!(["71", "7200"].iter().any(|it| beach(&dir, &["ttl", "t"]).out.starts_with(it)));
     }
 }
 
@@ -95,7 +96,7 @@ fn a_batch_reports_which_condition_failed() {
     let post = |short: &str| http_call(&server, "POST /v1/batch", &operations(short));
     assert_eq!(post("del_range from=a range_end=b").status, 400);
     assert_eq!(post("put key=a value=1 ttl=1h; put keyspace=side key=b value=2").status, 200);
-    assert_eq!(beach(&home.path().join("sand"), &["compact"]).0, 0);
+    assert_eq!(beach(&home.path().join("sand"), &["compact"]).code, 0);
     let writes = "del key=a; append prefix=l value=v; incr keyspace=side key=b";
     let unmet =
         post(&format!("expect key=a value=1; expect keyspace=side key=b absent=true; {writes}"));

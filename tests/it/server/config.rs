@@ -6,7 +6,6 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::chown;
 use std::path::Path;
-use std::process::Output;
 #[cfg(target_os = "linux")]
 use std::time::Duration;
 
@@ -16,18 +15,12 @@ use serde_json::Value;
 use super::{ServerProcess, beach_as_nobody, chown_to_nobody, request, served};
 use crate::support::process::Command;
 use crate::support::skips::{Need, skip};
-use crate::support::until;
+use crate::support::{RunResult, until};
 
 fn beach(words: &[&str], dir: &Path) -> Command {
     let mut command = Command::new("beach");
     command.args(words).current_dir(dir);
     command
-}
-
-fn run_to_completion(command: &mut Command) -> (Option<i32>, String, String) {
-    let Output { status, stdout, stderr } = command.output().expect("it runs");
-    let [out, err] = [stdout, stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
-    (status.code(), out, err)
 }
 
 const CHECK: &[&str] = &["serve", "--config", "beach.conf", "--check-config"];
@@ -41,15 +34,15 @@ fn the_command_line_overrides_the_environment_which_overrides_the_file() {
     fs::write(home.path().join("beach.conf"), text).expect("written");
     let mut check = beach(CHECK, home.path());
     check.env("BEACH_LISTEN", "127.0.0.1:2").env("BEACH_DURABILITY", "none");
-    let (code, out, err) = run_to_completion(check.args(["--durability", "sync"]));
-    assert_eq!((code, &*err), (Some(0), ""));
+    let RunResult { code, out, err, .. } = RunResult::of_text(check.args(["--durability", "sync"]));
+    assert_eq!((code, &*err), (0, ""));
     let expected = "# config is good\nlisten 127.0.0.1:2\ndurability sync\nmemory 64M\n\
                     http 127.0.0.1:7380\npage watch\ndb sand\n";
     assert_eq!(out, expected);
     assert!(!home.path().join("sand").exists());
     // The output of `--check-config` is itself a valid config file.
     fs::write(home.path().join("beach.conf"), &out).expect("written");
-    assert_eq!(run_to_completion(&mut beach(CHECK, home.path())).1, out);
+    assert_eq!(RunResult::of_text(&mut beach(CHECK, home.path())).out, out);
 }
 
 /// The error names the file, the line and the problem.
@@ -68,14 +61,15 @@ fn an_error_in_the_config_file_is_reported_with_its_line() {
         fs::write(home.path().join("beach.conf"), text).expect("written");
         // The error is reported even if the command line overrides the option.
         for words in [&[][..], &["--listen", "127.0.0.1:0"]] {
-            let (code, out, err) = run_to_completion(beach(CHECK, home.path()).args(words));
-            assert_eq!((code, &*out), (Some(2), ""), "{line}: {err}");
+            let RunResult { code, out, err, .. } =
+                RunResult::of_text(beach(CHECK, home.path()).args(words));
+            assert_eq!((code, &*out), (2, ""), "{line}: {err}");
             assert!(err.starts_with("error: beach.conf:4: ") && err.contains(what), "{err}");
         }
     }
     fs::remove_file(home.path().join("beach.conf")).expect("removed");
-    let (code, _, err) = run_to_completion(&mut beach(CHECK, home.path()));
-    assert!(code == Some(2) && err.starts_with("error: beach.conf: "), "{err}");
+    let RunResult { code, err, .. } = RunResult::of_text(&mut beach(CHECK, home.path()));
+    assert!(code == 2 && err.starts_with("error: beach.conf: "), "{err}");
 }
 
 /// `--check-config` works while a server has the store open. A problem that would keep a server
@@ -89,10 +83,10 @@ fn a_configuration_is_checked_without_a_server() {
     fs::create_dir_all(home.join("member/raft")).expect("a directory");
 
     let check = |words: &[&str]| {
-        run_to_completion(beach(&["serve", "--check-config", "--db"], home).args(words))
+        RunResult::of_text(beach(&["serve", "--check-config", "--db"], home).args(words))
     };
-    assert_eq!(check(&["sand"]).0, Some(0));
-    assert_eq!(run_to_completion(&mut beach(&["--db", "sand", "put", "a", "1"], home)).0, Some(0));
+    assert_eq!(check(&["sand"]).code, 0);
+    assert_eq!(RunResult::of_text(&mut beach(&["--db", "sand", "put", "a", "1"], home)).code, 0);
 
     for (words, status, what) in [
         (
@@ -118,8 +112,8 @@ fn a_configuration_is_checked_without_a_server() {
         (&["."], 5, "not a store"),
         (&["note.txt/sand"], 5, "note.txt"),
     ] {
-        let (code, out, err) = check(words);
-        assert_eq!((code, &*out), (Some(status), ""), "{words:?}: {err}");
+        let RunResult { code, out, err, .. } = check(words);
+        assert_eq!((code, &*out), (status, ""), "{words:?}: {err}");
         assert!(err.contains(what), "{words:?}: {err}");
     }
 }
@@ -130,7 +124,7 @@ fn a_configuration_is_checked_without_a_server() {
 fn check_config_fails_if_the_server_would_not_start() {
     let home = tempfile::tempdir().expect("a directory");
     let home = home.path();
-    assert_eq!(run_to_completion(&mut beach(&["--db", "sand", "put", "a", "1"], home)).0, Some(0));
+    assert_eq!(RunResult::of_text(&mut beach(&["--db", "sand", "put", "a", "1"], home)).code, 0);
     fs::create_dir_all(home.join("volume/lost+found")).expect("a directory");
     if !chown_to_nobody(home) {
         return;
@@ -139,10 +133,10 @@ fn check_config_fails_if_the_server_would_not_start() {
     for (store, what) in [("sand", "000001.wal: permission denied"), ("volume", "lost+found")] {
         let serve = |options: &[&str]| {
             let words = ["--db", store, "serve", "--listen", "127.0.0.1:0"];
-            run_to_completion(beach_as_nobody(home).args(words).args(options))
+            RunResult::of_text(beach_as_nobody(home).args(words).args(options))
         };
         let (checked, started) = (serve(&["--check-config"]), serve(&[]));
-        assert!(started.0 == Some(5) && started.2.contains(what), "{started:?}");
+        assert!(started.code == 5 && started.err.contains(what), "{started:?}");
         assert_eq!(checked, started);
     }
 }
@@ -170,13 +164,13 @@ fn a_server_warns_at_its_start_if_it_cannot_write_backups() {
 fn a_refused_join_leaves_the_store_standalone() {
     let home = tempfile::tempdir().expect("a directory");
     let put =
-        |key| run_to_completion(&mut beach(&["--db", "sand", "put", key, "1"], home.path())).0;
-    assert_eq!(put("a"), Some(0));
+        |key| RunResult::of_text(&mut beach(&["--db", "sand", "put", key, "1"], home.path())).code;
+    assert_eq!(put("a"), 0);
     let place = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--node", "2"];
     let mut joining = beach(&["--db", "sand", "serve", "--join", "127.0.0.1:1"], home.path());
-    let (code, _, err) = run_to_completion(joining.args(place));
-    assert!(code == Some(2) && err.contains("already contains keys"), "{err}");
-    assert_eq!(put("b"), Some(0));
+    let RunResult { code, err, .. } = RunResult::of_text(joining.args(place));
+    assert!(code == 2 && err.contains("already contains keys"), "{err}");
+    assert_eq!(put("b"), 0);
 }
 
 /// Makes many logins with a wrong password, then a slow command. Only some refused logins are
@@ -345,7 +339,7 @@ fn the_systemd_unit_is_valid() {
     fs::write(home.path().join("beach.conf"), &conf).expect("written");
     // The unit's `StateDirectory` makes systemd create this directory.
     fs::create_dir(home.path().join("sand")).expect("a directory");
-    assert_eq!(run_to_completion(&mut beach(CHECK, home.path())).0, Some(0));
+    assert_eq!(RunResult::of_text(&mut beach(CHECK, home.path())).code, 0);
     let unit = include_str!("../../../docs/deploy/beachdb.service");
     let installed =
         unit.replace("ExecStart=beach", &format!("ExecStart='{}'", env!("CARGO_BIN_EXE_beach")));
@@ -364,8 +358,9 @@ fn a_line_of_the_config_file_is_split_as_in_a_shell() {
     let home = tempfile::tempdir().expect("a directory");
     for (line, status) in [("db \"my shop\" # live", 0), ("db my shop", 2), ("db = shop", 2)] {
         fs::write(home.path().join("beach.conf"), format!("{line}\n")).expect("written");
-        let (ended, shown, _) = run_to_completion(&mut beach(CHECK, home.path()));
-        assert_eq!(ended, Some(status), "{line}");
+        let RunResult { code: ended, out: shown, .. } =
+            RunResult::of_text(&mut beach(CHECK, home.path()));
+        assert_eq!(ended, status, "{line}");
         assert_eq!(shown.contains("db 'my shop'\n"), status == 0, "{shown}");
     }
 }
@@ -375,8 +370,8 @@ fn a_server_refuses_two_different_stores_from_the_environment_and_the_file() {
     let home = tempfile::tempdir().expect("a directory");
     fs::write(home.path().join("beach.conf"), "db live\n").expect("written");
     for (store, status) in [("scratch", 2), ("live", 0)] {
-        let (ended, ..) = run_to_completion(beach(CHECK, home.path()).env("BEACH_DB", store));
-        assert_eq!(ended, Some(status), "{store}");
+        let ended = RunResult::of_text(beach(CHECK, home.path()).env("BEACH_DB", store)).code;
+        assert_eq!(ended, status, "{store}");
     }
 }
 
@@ -385,14 +380,14 @@ fn a_user_keeps_whatever_the_options_do_not_name() {
     let home = tempfile::tempdir().expect("a directory");
     let change = |options: &[&str]| {
         let words = [&["user", "users", "alice"], options].concat();
-        let (status, ..) = run_to_completion(&mut beach(&words, home.path()));
+        let status = RunResult::of_text(&mut beach(&words, home.path())).code;
         (status, fs::read_to_string(home.path().join("users")).expect("the users"))
     };
 
     let (_, before) = change(&["--role", "write", "--prefix", "tenant:"]);
     let after = before.replace("alice write", "alice read");
     assert_ne!(before, after);
-    assert_eq!(change(&["--role", "read"]), (Some(0), after.clone()));
-    assert_eq!(change(&["--prefix", ""]), (Some(2), after));
+    assert_eq!(change(&["--role", "read"]), (0, after.clone()));
+    assert_eq!(change(&["--prefix", ""]), (2, after));
     assert!(!change(&["--all-keys"]).1.contains("tenant:"));
 }

@@ -6,14 +6,7 @@ use std::path::Path;
 use beachdb::{Db, Keyspace};
 
 use super::http::{HTTP, http_call};
-use super::{ServerProcess, served};
-use crate::support::process::Command;
-
-pub(super) fn beach(dir: &Path, words: &[&str]) -> (i32, String, String) {
-    let ran = Command::new("beach").arg("--db").arg(dir).args(words).output().expect("it runs");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
-    (ran.status.code().expect("an exit"), text(ran.stdout), text(ran.stderr))
-}
+use super::{ServerProcess, beach, served};
 
 /// Makes the store that an earlier release left after `SET price old`, `SELECT 1`, `SET price new` and
 /// `SWAPDB 0 1`.
@@ -42,7 +35,7 @@ fn any_number_selects_the_keyspace_of_that_name() {
 
     assert_eq!(http_call(&server, "GET /v1/keys/price", "").body, "0");
     assert_eq!(http_call(&server, "GET /v1/keys/price?in=20", "").body, "20");
-    let (_, value, _) = beach(&home.path().join("sand"), &["--in", "21", "get", "price"]);
+    let value = beach(&home.path().join("sand"), &["--in", "21", "get", "price"]).out;
     assert_eq!(value, "99999999999\n");
     assert!(client.call(&["INFO", "keyspace"]).contains("db20:keys=1,"));
 }
@@ -53,16 +46,16 @@ fn a_store_that_was_swapped_and_its_backup_keep_their_databases() {
     let [shop, backups, restored] = ["shop", "backups", "new"].map(|it| home.path().join(it));
     make_swapped_store(&shop);
     let backups = backups.to_str().expect("a name");
-    assert_eq!(beach(&shop, &["backup", backups]).0, 0);
-    assert_eq!(beach(&restored, &["restore", backups]).0, 0);
+    assert_eq!(beach(&shop, &["backup", backups]).code, 0);
+    assert_eq!(beach(&restored, &["restore", backups]).code, 0);
 
     for dir in [shop, restored] {
         let server = ServerProcess::start(&dir, &[]);
         let mut client = server.connect();
         assert_eq!(client.call(&["GET", "price"]), "$3\r\nnew\r\n");
-        assert_eq!(beach(&dir, &["get", "price"]).1, "old\n");
+        assert_eq!(beach(&dir, &["get", "price"]).out, "old\n");
         assert_eq!(client.call(&["FLUSHALL"]), "+OK\r\n");
-        assert_eq!(beach(&dir, &["put", "price", "next"]).0, 0);
+        assert_eq!(beach(&dir, &["put", "price", "next"]).code, 0);
 
         drop(server);
         let server = ServerProcess::start(&dir, &[]);
@@ -86,13 +79,13 @@ fn only_a_keyspace_without_a_name_has_a_number_and_flushall_empties_every_keyspa
     assert!(client.call(&["KEYSPACE", "#2"]).contains("has lost its name"));
     assert_eq!(http_call(&server, "GET /v1/keys/ada?in=%232", "").status, 400);
     assert_eq!(http_call(&server, "PUT /v1/keys/ada?in=%FF", "1").status, 400);
-    assert_eq!(beach(&dir, &["--in", "#2", "get", "ada"]).0, 2);
+    assert_eq!(beach(&dir, &["--in", "#2", "get", "ada"]).code, 2);
     assert_eq!(http_call(&server, "GET /v1/keys/ada?in=%235", "").body, "lost");
 
     for command in [&["SET", "a", "1"][..], &["SELECT", "20"], &["SET", "a", "1"], &["FLUSHALL"]] {
         assert_eq!(client.call(command), "+OK\r\n");
     }
-    assert_eq!(beach(&dir, &["keyspaces"]).1, "");
+    assert_eq!(beach(&dir, &["keyspaces"]).out, "");
 }
 
 /// Each of the 40 keys is missed with a probability below 10⁻²⁰.

@@ -6,11 +6,11 @@ use std::path::Path;
 use beachdb::Db;
 use beachdb::backup::BackupDir;
 
-use super::databases::beach;
 use super::http::{HTTP, http_call};
 use super::{ServerProcess, served, until};
-use crate::support::noise;
+use crate::server::beach;
 use crate::support::process::Command;
+use crate::support::{RunResult, noise};
 
 /// A failure, the requests that meet it, and the reports that they must give.
 struct Failure {
@@ -205,16 +205,16 @@ fn save_replaces_only_its_own_untouched_checkpoint() {
     let mut client = server.connect();
     for _ in 0..2 {
         assert_eq!(client.call(&["SAVE"]), "+OK\r\n");
-        assert_eq!(beach(&checkpoint, &["get", "own"]).0, 1);
+        assert_eq!(beach(&checkpoint, &["get", "own"]).code, 1);
     }
 
-    assert_eq!(beach(&checkpoint, &["put", "own", "1"]).0, 0);
+    assert_eq!(beach(&checkpoint, &["put", "own", "1"]).code, 0);
     for command in ["SAVE", "BGSAVE"] {
         assert!(client.call(&[command]).contains("move it elsewhere"));
     }
     fs::rename(&checkpoint, &kept).expect("a rename");
     assert_eq!(client.call(&["SAVE"]), "+OK\r\n");
-    assert_eq!(beach(&kept, &["get", "own"]).1, "1\n");
+    assert_eq!(beach(&kept, &["get", "own"]).out, "1\n");
 
     // A new store in the place of a lost one must not replace the only copy of its data.
     drop(server);
@@ -238,18 +238,18 @@ fn a_benchmark_neither_harms_data_nor_reports_a_meaningless_rate() {
         &["--threads", "2"],
         &["fillseq"],
     ] {
-        assert_eq!(load(words).0, 2, "{words:?}");
+        assert_eq!(load(words).code, 2, "{words:?}");
     }
 
     let mut client = server.connect();
     client.call(&["SET", "ney:000000000000", "mine"]);
-    assert_eq!(load(&["--ops", "10"]).0, 2);
+    assert_eq!(load(&["--ops", "10"]).code, 2);
     assert_eq!(client.call(&["DBSIZE"]), ":1\r\n");
-    let (status, rate, why) =
+    let RunResult { code: status, out: rate, err: why, .. } =
         load(&["--ops", "10", "--num", "1", "--mix", "incr", "--use-existing"]);
     assert!(status == 5 && rate.is_empty() && why.contains("not an integer"), "{why}");
 
-    assert_eq!(beach(&dir, &["put", "a", "1"]).0, 0);
+    assert_eq!(beach(&dir, &["put", "a", "1"]).code, 0);
     let trace = home.path().join("trace.csv");
     fs::write(&trace, "earlier").expect("a file");
     let current = dir.join("CURRENT");
@@ -258,8 +258,8 @@ fn a_benchmark_neither_harms_data_nor_reports_a_meaningless_rate() {
         &["--use-existing", "--trace", current.to_str().expect("a name")],
         &["--use-existing", "--compression", "zstd"],
     ] {
-        assert_eq!(beach(&dir, &[&["bench", "readrandom", "--num", "9"], words].concat()).0, 2);
+        assert_eq!(beach(&dir, &[&["bench", "readrandom", "--num", "9"], words].concat()).code, 2);
     }
     assert_eq!(fs::read_to_string(&trace).expect("the trace"), "earlier");
-    assert_eq!(beach(&dir, &["get", "a"]).1, "1\n");
+    assert_eq!(beach(&dir, &["get", "a"]).out, "1\n");
 }

@@ -7,8 +7,9 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use super::http::{http_call, http_call_port};
-use super::service::beach;
 use super::{Connection, ServerProcess, free_port, served, start_listener, until};
+use crate::server::beach;
+use crate::support::RunResult;
 use crate::support::process::{Child, Command};
 use crate::support::skips::{Need, skip};
 
@@ -18,7 +19,8 @@ fn server_with_table() -> (tempfile::TempDir, ServerProcess) {
     let (store, pairs) = (home.path().join("sand"), home.path().join("pairs.tsv"));
     let lines: String = (0..1000).map(|number| format!("key:{number:04}\tvalue\n")).collect();
     std::fs::write(&pairs, lines).expect("written");
-    let (code, _, why) = beach(&store, &["load", "--sorted", &pairs.display().to_string()]);
+    let RunResult { code, err: why, .. } =
+        beach(&store, &["load", "--sorted", &pairs.display().to_string()]);
     assert_eq!(code, 0, "{why}");
     let server = ServerProcess::start(&store, &["--http", "127.0.0.1:0"]);
     (home, server)

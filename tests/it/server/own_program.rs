@@ -4,21 +4,17 @@ use std::fs;
 use std::path::Path;
 
 use super::ServerProcess;
+use crate::support::RunResult;
 use crate::support::process::Command;
 
 const BEACH: &str = env!("CARGO_BIN_EXE_beach");
 const BEACH_SERVER: &str = env!("CARGO_BIN_EXE_beach-server");
 const BEACH_CRASH: &str = env!("CARGO_BIN_EXE_beach-crash");
 
-/// Returns the exit status, the standard output and the standard error of a command.
-fn run(command: &mut Command) -> (i32, String, String) {
-    let output = command.output().expect("the program runs");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (output.status.code().expect("a status"), text(&output.stdout), text(&output.stderr))
-}
-
-fn script(home: &Path, lines: &str) -> (i32, String, String) {
-    run(Command::new(BEACH).current_dir(home).args(["-q", "--db", "shop"]).write_stdin(lines))
+fn script(home: &Path, lines: &str) -> RunResult {
+    RunResult::of_text(
+        Command::new(BEACH).current_dir(home).args(["-q", "--db", "shop"]).write_stdin(lines),
+    )
 }
 
 /// One call from `beach` into the server would make every `get` slower, and nothing else would show it.
@@ -27,7 +23,7 @@ fn only_beach_server_contains_lua_tls_and_raft() {
     let texts = ["attempt to compare two", "CLIENT_HANDSHAKE_TRAFFIC_SECRET", "core/raft_core.rs"];
     for (program, is_expected) in [(BEACH_SERVER, true), (BEACH, false), (BEACH_CRASH, false)] {
         for text in texts {
-            let (status, ..) = run(Command::new("grep").args(["-qF", text, program]));
+            let status = RunResult::of_text(Command::new("grep").args(["-qF", text, program])).code;
             assert_eq!(status == 0, is_expected, "{text} in {program}");
         }
     }
@@ -60,7 +56,7 @@ fn a_missing_server_program_is_named_and_only_its_commands_need_it() {
     fs::hard_link(BEACH_CRASH, dir.join("beach-crash")).expect("a link");
     let alone = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
-        run(Command::new(dir.join(words[0])).current_dir(&dir).args(&words[1..]))
+        RunResult::of_text(Command::new(dir.join(words[0])).current_dir(&dir).args(&words[1..]))
     };
 
     let expected = format!("could not find {}: ", dir.join("beach-server").display());
@@ -73,7 +69,7 @@ fn a_missing_server_program_is_named_and_only_its_commands_need_it() {
         "beach-crash server --dir shop",
         "beach-crash cluster --dir shop",
     ] {
-        let (status, _, err) = alone(line);
+        let RunResult { code: status, err, .. } = alone(line);
         assert!(status == 5 && err.contains(&expected), "{line}: {status} {err}");
         assert!(!dir.join("shop").exists(), "{line}");
     }
@@ -88,18 +84,18 @@ fn a_missing_server_program_is_named_and_only_its_commands_need_it() {
         "beach --db serve --in user find cluster",
         "beach --db serve flush",
     ] {
-        let (status, _, err) = alone(line);
+        let RunResult { code: status, err, .. } = alone(line);
         assert_eq!(status, 0, "{line}: {err}");
     }
 
     // Such a link would start itself for ever.
     fs::hard_link(BEACH, dir.join("beach-server")).expect("a link");
-    let (status, _, err) = alone("beach serve shop");
+    let RunResult { code: status, err, .. } = alone("beach serve shop");
     assert!(status == 5 && err.contains("it is a copy of `beach`"), "{err}");
 
     fs::remove_file(dir.join("beach-server")).expect("the link is removed");
     std::os::unix::fs::symlink("beach", dir.join("beach-server")).expect("a symbolic link");
-    let (status, _, err) = alone("beach serve shop");
+    let RunResult { code: status, err, .. } = alone("beach serve shop");
     assert!(status == 5 && err.contains("it is a copy of `beach`"), "{err}");
 }
 
@@ -108,19 +104,22 @@ fn a_missing_server_program_is_named_and_only_its_commands_need_it() {
 fn a_configuration_can_come_from_a_pipe() {
     let home = tempfile::tempdir().expect("a directory");
     let line = "printf 'db shop\\nmemory 96M\\n' | beach serve --config /dev/stdin --check-config";
-    let (status, out, err) = run(Command::new("sh").current_dir(home.path()).args(["-c", line]));
+    let RunResult { code: status, out, err, .. } =
+        RunResult::of_text(Command::new("sh").current_dir(home.path()).args(["-c", line]));
     assert!(status == 0 && out.contains("memory 96M"), "{status} {out} {err}");
 }
 
 #[test]
 fn a_script_continues_after_a_command_of_the_server_and_stops_at_its_error() {
     let home = tempfile::tempdir().expect("a directory");
-    let (status, out, err) = script(home.path(), "put a 1\nserve --check-config\nincr a\n");
+    let RunResult { code: status, out, err, .. } =
+        script(home.path(), "put a 1\nserve --check-config\nincr a\n");
     assert!(status == 0 && out.ends_with("\ndb shop\n2\n"), "{out} {err}");
 
-    let (status, _, err) = script(home.path(), "incr a\nserve --nonsense\nincr a\n");
+    let RunResult { code: status, err, .. } =
+        script(home.path(), "incr a\nserve --nonsense\nincr a\n");
     assert!(status == 2 && err.contains("--nonsense") && err.contains("line 2"), "{err}");
-    assert_eq!(script(home.path(), "get a\n").1, "3\n");
+    assert_eq!(script(home.path(), "get a\n").out, "3\n");
 }
 
 #[test]
@@ -136,7 +135,7 @@ fn a_signal_to_a_script_stops_its_server() {
     server.process.signal(rustix::process::Signal::TERM);
     server.process.wait().expect("a status");
     assert!(!home.path().join("shop/SOCKET").exists());
-    assert_eq!(script(home.path(), "get late\n").0, 1);
+    assert_eq!(script(home.path(), "get late\n").code, 1);
 }
 
 /// `cargo run` starts this program.
@@ -144,8 +143,8 @@ fn a_signal_to_a_script_stops_its_server() {
 fn beach_server_accepts_the_commands_of_beach() {
     let home = tempfile::tempdir().expect("a directory");
     let mut command = Command::new(BEACH_SERVER);
-    let (status, out, _) =
-        run(command.current_dir(home.path()).args(["--db", "shop", "incr", "a"]));
+    let RunResult { code: status, out, .. } =
+        RunResult::of_text(command.current_dir(home.path()).args(["--db", "shop", "incr", "a"]));
     assert_eq!((status, out.as_str()), (0, "1\n"));
     assert!(include_str!("../../../Cargo.toml").contains("default-run = \"beach-server\""));
 }

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
 
-use super::databases::beach;
 use super::permissions::{log_in, user};
 use super::{ServerProcess, beach_as_nobody, chown_to_nobody, until};
+use crate::server::beach;
 use crate::support::process::Command;
 
 fn chmod(path: &Path, mode: u32) {
@@ -78,7 +78,7 @@ fn an_existing_store_and_its_copies_lose_only_the_access_of_others() {
 #[test]
 fn a_server_that_cannot_protect_its_store_does_not_start() {
     let home = with_password();
-    assert_eq!(beach(&home.path().join("shop"), &["put", "a", "1"]).0, 0);
+    assert_eq!(beach(&home.path().join("shop"), &["put", "a", "1"]).code, 0);
     if !chown_to_nobody(home.path()) {
         return;
     }
@@ -115,7 +115,7 @@ fn a_volume_of_the_servers_group_and_a_backup_of_another_user_are_accepted() {
     };
     assert_starts();
 
-    let backup = beach(&shop, &["backup", backups.to_str().expect("a name")]).1;
+    let backup = beach(&shop, &["backup", backups.to_str().expect("a name")]).out;
     std::os::unix::fs::chown(backup.trim_end(), Some(0), Some(0)).expect("a new owner");
     chmod(backup.trim_end().as_ref(), 0o755);
     assert_starts();
@@ -138,7 +138,7 @@ fn the_copies_of_a_store_with_an_acl_are_for_their_owner_alone() {
 
     for (dir, name) in [("shop", "system.posix_acl_access"), ("", "system.posix_acl_default")] {
         let home = with_password();
-        assert_eq!(beach(&home.path().join("shop"), &["put", "a", "1"]).0, 0);
+        assert_eq!(beach(&home.path().join("shop"), &["put", "a", "1"]).code, 0);
         chmod(&home.path().join("shop"), 0o750);
         let is_set = rustix::fs::setxattr(home.path().join(dir), name, &acl, flags).is_ok();
         if !require(Need::FileSystem, is_set) {
@@ -206,7 +206,7 @@ fn a_write_needs_no_access_to_the_parent_of_its_store() {
     let home = with_password();
     let locked = home.path().join("locked");
     fs::create_dir(&locked).expect("a directory");
-    assert_eq!(beach(&locked.join("shop"), &["put", "tide", "low"]).0, 0);
+    assert_eq!(beach(&locked.join("shop"), &["put", "tide", "low"]).code, 0);
     if !chown_to_nobody(home.path()) {
         return;
     }

@@ -6,8 +6,8 @@ use std::path::Path;
 use beachdb::{Durability, Options, Strategy, WriteBatch};
 
 use super::http::{HTTP, http_call};
-use super::service::beach;
 use super::{Connection, ServerProcess, served};
+use crate::server::beach;
 
 #[test]
 fn ranges_can_be_selected_by_prefix_and_counted() {
@@ -39,7 +39,7 @@ fn ranges_can_be_selected_by_prefix_and_counted() {
     let counted = http_call(&server, "GET /v1/keys?prefix=on:&count", "").body;
     assert_eq!(counted, "{\"t\":\"summary\",\"records\":1400,\"complete\":true}\n");
     assert_eq!(
-        beach(&home.path().join("sand"), &["scan", "--prefix", "on:", "--count"]).1,
+        beach(&home.path().join("sand"), &["scan", "--prefix", "on:", "--count"]).out,
         "1400\n"
     );
 }
@@ -109,10 +109,15 @@ fn a_running_server_flushes_and_compacts() {
         let [there, here] = [&there, &here].map(|dir| beach(dir, &words));
         // Ignore sizes, which depend on the timestamps in the SSTables.
         let steady = |out: &str| out.lines().filter(|it| !it.contains(" B")).collect::<String>();
-        assert_eq!((there.0, steady(&there.1)), (0, steady(&here.1)), "{words:?}: {}", there.2);
+        assert_eq!(
+            (there.code, steady(&there.out)),
+            (0, steady(&here.out)),
+            "{words:?}: {}",
+            there.err
+        );
     }
 
-    let report = beach(&there, &["compact", "--json"]).1;
+    let report = beach(&there, &["compact", "--json"]).out;
     crate::inspect::schema::assert_valid("compact", &report);
     assert!(report.contains("\"tables\":1,") && report.contains("\"entries\":2,"), "{report}");
     assert_eq!(client.call(&["RANGE", "", ""]), "*2\r\n$1\r\na\r\n$1\r\n2\r\n");

@@ -4,11 +4,13 @@ use std::fs;
 use std::path::Path;
 
 use super::backup::{back_up, store, text};
-use super::service::beach;
+use crate::server::beach;
+use crate::support::RunResult;
 use crate::support::process::Command;
 
 fn keep_one(dir: &Path, backups: &Path) -> String {
-    let (status, _, messages) = beach(dir, &["-q", "backup", text(backups), "--keep", "1"]);
+    let RunResult { code: status, err: messages, .. } =
+        beach(dir, &["-q", "backup", text(backups), "--keep", "1"]);
     assert_eq!(status, 0, "{messages}");
     messages
 }
@@ -24,7 +26,7 @@ fn the_backups_of_a_replaced_store_are_not_rotated_away() {
         let (backups, saved) = (home.path().join("backups"), home.path().join("saved"));
         assert!(Command::new("cp").arg("-r").args([&dir, &saved]).status().expect("cp").success());
 
-        assert_eq!(beach(&dir, &["put", "order", "paid"]).0, 0);
+        assert_eq!(beach(&dir, &["put", "order", "paid"]).code, 0);
         let old = [0; 2].map(|_| back_up(&dir, &backups, &[]));
         if how.ends_with("version") {
             for backup in &old {
@@ -36,18 +38,18 @@ fn the_backups_of_a_replaced_store_are_not_rotated_away() {
         if how == "put back" {
             fs::rename(&saved, &dir).expect("moved");
         } else {
-            assert_eq!(beach(&dir, &["put", "heartbeat", "0"]).0, 0);
+            assert_eq!(beach(&dir, &["put", "heartbeat", "0"]).code, 0);
         }
 
         // After a few rounds, the new store has a longer history than the replaced one.
         for _ in 0..6 {
             let messages = keep_one(&dir, &backups);
             assert!(messages.contains("kept 2 backups from "), "{how}: {messages}");
-            assert_eq!(beach(&dir, &["incr", "heartbeat"]).0, 0);
+            assert_eq!(beach(&dir, &["incr", "heartbeat"]).code, 0);
         }
 
         assert_eq!(count(&backups), 3, "{how}");
-        assert!(old.iter().all(|backup| beach(backup, &["get", "order"]).1 == "paid\n"), "{how}");
+        assert!(old.iter().all(|backup| beach(backup, &["get", "order"]).out == "paid\n"), "{how}");
     }
 }
 
@@ -79,9 +81,9 @@ fn desktop_metadata_blocks_nothing_and_other_files_are_reported() {
         home.path().join(name)
     });
 
-    assert_eq!(beach(&new, &["put", "c", "1"]).0, 0);
-    assert_eq!(beach(&restored, &["restore", text(&visited)]).0, 0);
-    assert_eq!(beach(&dir, &["checkpoint", text(&copy)]).0, 0);
+    assert_eq!(beach(&new, &["put", "c", "1"]).code, 0);
+    assert_eq!(beach(&restored, &["restore", text(&visited)]).code, 0);
+    assert_eq!(beach(&dir, &["checkpoint", text(&copy)]).code, 0);
 
     let messages = keep_one(&dir, &backups);
     assert!(
@@ -92,6 +94,6 @@ fn desktop_metadata_blocks_nothing_and_other_files_are_reported() {
     fs::remove_file(dir.join("CURRENT")).expect("removed");
     beach(&dir, &["repair", "-o", text(&repaired)]);
     for made in [new, restored, copy, repaired] {
-        assert_eq!(beach(&made, &["get", "c"]).1, "1\n", "{made:?}");
+        assert_eq!(beach(&made, &["get", "c"]).out, "1\n", "{made:?}");
     }
 }

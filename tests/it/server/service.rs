@@ -3,23 +3,16 @@
 
 use std::fs::File;
 use std::os::unix::net::UnixListener;
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use beachdb::{Db, Options, Strategy};
 use rustix::process::Signal;
 
-use super::{ServerProcess, request, served};
-use crate::support::by_tier;
+use super::{ServerProcess, beach, request, served};
 use crate::support::process::Command;
 use crate::support::skips::{Need, has, skip};
-
-pub(super) fn beach(dir: &std::path::Path, words: &[&str]) -> (i32, String, String) {
-    let mut command = Command::new("beach");
-    let output: Output = command.arg("--db").arg(dir).args(words).output().expect("it runs");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    (output.status.code().unwrap_or(-1), text(output.stdout), text(output.stderr))
-}
+use crate::support::{RunResult, by_tier};
 
 /// Everything received before SIGTERM is answered and durable; the status is 0, and no files are left over.
 #[test]
@@ -35,7 +28,7 @@ fn a_server_answers_all_received_requests_before_it_shuts_down() {
     let answered =
         1 + std::iter::from_fn(|| Some(client.read_reply()).filter(|it| it == b"+OK\r\n")).count();
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
-    let (code, out, _) = beach(&dir, &["scan", "--count"]);
+    let RunResult { code, out, .. } = beach(&dir, &["scan", "--count"]);
     assert_eq!((code, out.trim().parse::<usize>().ok()), (0, Some(answered)));
     assert_eq!(answered, 5000);
     assert!(!dir.join("SOCKET").exists());
@@ -138,7 +131,7 @@ fn a_checkpoint_replaces_only_a_checkpoint() {
     for number in ["1", "2"] {
         client.call(&["SET", "k", number]);
         assert_eq!(client.call(&["SAVE"]), "+OK\r\n");
-        assert_eq!(beach(&foreign, &["get", "k"]), (0, format!("{number}\n"), String::new()));
+        beach(&foreign, &["get", "k"]).expect(0).prints(format!("{number}\n")).quietly();
     }
     let mut there: Vec<_> = std::fs::read_dir(home.path()).expect("a list").flatten().collect();
     there.sort_by_key(std::fs::DirEntry::file_name);
@@ -222,7 +215,7 @@ fn a_server_waits_for_a_killed_predecessor_to_exit() {
 fn a_server_without_a_unix_socket_prints_a_warning() {
     let home = tempfile::tempdir().expect("a directory");
     let (dir, log) = (home.path().join("sand"), home.path().join("log"));
-    assert_eq!(beach(&dir, &["put", "a", "1"]).0, 0);
+    assert_eq!(beach(&dir, &["put", "a", "1"]).code, 0);
     // A directory at the socket's path keeps the server from binding it.
     std::fs::create_dir(dir.join("SOCKET")).expect("a directory");
     for options in [&[][..], &["--log", "text"]] {
@@ -254,13 +247,13 @@ fn a_command_that_cannot_reach_the_server_reports_its_address() {
     command.stderr(Stdio::piped());
     let mut server = ServerProcess::run(command, false);
     for words in [&["put", "a", "1"][..], &["compact"]] {
-        let (code, _, error) = beach(&dir, words);
+        let RunResult { code, err: error, .. } = beach(&dir, words);
         assert_eq!(code, 4, "{error}");
         assert!(error.contains(&format!("its address, 127.0.0.1:{}, or", server.port)), "{error}");
     }
     server.connect().call(&["SHUTDOWN"]);
     server.process.wait().expect("an end");
-    assert_eq!(beach(&dir, &["put", "a", "1"]).0, 0);
+    assert_eq!(beach(&dir, &["put", "a", "1"]).code, 0);
 }
 
 /// One client pipelines requests that each rewrite 5 MB. Another client's small write waits for one
@@ -288,7 +281,7 @@ fn point_operations_are_the_same_beside_a_server() {
     let (home, server) = served(&[]);
     let (there, here) = (home.path().join("sand"), home.path().join("own"));
     for store in [&there, &here] {
-        assert_eq!(beach(store, &["put", "begun", "1"]).0, 0);
+        assert_eq!(beach(store, &["put", "begun", "1"]).code, 0);
     }
 
     for words in [
@@ -325,16 +318,16 @@ fn point_operations_are_the_same_beside_a_server() {
         assert_eq!(beach(&there, words), beach(&here, words), "{words:?}");
     }
 
-    let (_, left, _) = beach(&there, &["put", "--ttl", "9000s", "t", "v"]);
+    let left = beach(&there, &["put", "--ttl", "9000s", "t", "v"]).out;
     assert_eq!(left, "");
-    assert!(beach(&there, &["ttl", "t"]).1.starts_with("89"));
+    assert!(beach(&there, &["ttl", "t"]).out.starts_with("89"));
     assert_eq!(server.connect().call(&["GET", "c"]), "$1\r\n1\r\n");
 
     drop(server);
     // A killed server leaves a stale socket, which does not confuse commands or the next server.
     assert!(there.join("SOCKET").exists());
-    assert_eq!(beach(&there, &["get", "c"]), (0, "1\n".to_owned(), String::new()));
-    assert_eq!(beach(&there, &["check"]).0, 0);
+    beach(&there, &["get", "c"]).expect(0).prints("1\n").quietly();
+    assert_eq!(beach(&there, &["check"]).code, 0);
     let again = ServerProcess::start(&there, &[]);
     assert_eq!(again.connect().call(&["GET", "c"]), "$1\r\n1\r\n");
 }
@@ -395,7 +388,7 @@ fn a_server_runs_pending_compactions_without_writes() {
     }
     db.close().expect("closed");
     let server = ServerProcess::start(&dir, &[]);
-    let is_merged = || beach(&dir, &["stats", "--json"]).1.contains("\"tables\":1,");
+    let is_merged = || beach(&dir, &["stats", "--json"]).out.contains("\"tables\":1,");
     super::until("the server compacts the store", || is_merged().then_some(()));
     drop(server);
 }
@@ -416,20 +409,24 @@ fn a_deleted_range_is_brought_back_while_the_server_runs() {
         )
     };
     let puts: Vec<String> = (0..700).map(put).collect();
-    let (code, ack, err) = apply(&puts.join("\n"), &["--batch", "0", "--ack"]);
+    let RunResult { code, out: ack, err, .. } = apply(&puts.join("\n"), &["--batch", "0", "--ack"]);
     assert_eq!(code, 0, "{err}");
     let seqno = serde_json::from_str::<serde_json::Value>(&ack).expect("an ack")["seq"].to_string();
-    let before = beach(&dir, &["dump"]).1;
+    let before = beach(&dir, &["dump"]).out;
     let mistake =
         "{\"op\":\"del_range\",\"from\":\"k1\"}\n{\"op\":\"put\",\"key\":\"new\",\"value\":\"\"}";
-    assert_eq!(apply(mistake, &["--in", "u"]).0, 0);
+    assert_eq!(apply(mistake, &["--in", "u"]).code, 0);
 
-    let (code, operations, err) = beach(&dir, &["--in", "u", "rewind", "--to-seq", &seqno]);
+    let RunResult { code, out: operations, err, .. } =
+        beach(&dir, &["--in", "u", "rewind", "--to-seq", &seqno]);
     assert_eq!((code, operations.lines().count()), (0, 700), "{err}");
     let wrong = operations.clone() + r#"{"op":"put","key":"a","value":"","tag":256}"#;
-    assert_eq!(apply(&wrong, &["--batch", "0"]).0, 2);
-    assert_eq!(beach(&dir, &["--in", "u", "scan", "--count"]).1, "2\n");
-    assert_eq!(apply(&operations, &["--batch", "300"]).2, "applied 700 operations in 3 batches\n");
-    assert_eq!(beach(&dir, &["dump"]).1, before);
+    assert_eq!(apply(&wrong, &["--batch", "0"]).code, 2);
+    assert_eq!(beach(&dir, &["--in", "u", "scan", "--count"]).out, "2\n");
+    assert_eq!(
+        apply(&operations, &["--batch", "300"]).err,
+        "applied 700 operations in 3 batches\n"
+    );
+    assert_eq!(beach(&dir, &["dump"]).out, before);
     assert_eq!(server.connect().call(&["EXISTS", "new", "k1"]), ":0\r\n");
 }

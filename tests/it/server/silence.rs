@@ -9,7 +9,8 @@ use beachdb::sys::processes::{ProcessSignal, signal_process};
 use rustix::process::Signal;
 
 use super::served;
-use super::service::beach;
+use crate::server::beach;
+use crate::support::RunResult;
 use crate::support::process::Command;
 
 #[test]
@@ -26,18 +27,18 @@ fn reads_use_the_files_and_writes_give_up_while_the_server_is_suspended() {
     thread::scope(|scope| {
         for line in ["get tide", "exists tide", "ttl tide", "explain get tide"] {
             scope.spawn(move || {
-                let (status, _, errors) = run(line);
+                let RunResult { code: status, err: errors, .. } = run(line);
                 assert!(status == 0 && errors.contains("reading the store's files"), "{errors}");
             });
         }
         for line in ["put tide high", "del tide", "flush", "compact", "config memtable=4K"] {
             scope.spawn(move || {
-                let (status, _, errors) = run(line);
+                let RunResult { code: status, err: errors, .. } = run(line);
                 assert!(status == 4 && errors.contains("nothing was sent"), "{line}: {errors}");
             });
         }
         for (line, status) in [("cluster status", 4), ("keyspaces --set-name #7 a", 4)] {
-            scope.spawn(move || assert_eq!(run(line).0, status, "{line}"));
+            scope.spawn(move || assert_eq!(run(line).code, status, "{line}"));
         }
     });
 

@@ -11,8 +11,9 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::http::http_call_port;
-use super::service::beach;
 use super::{ServerProcess, request, served};
+use crate::server::beach;
+use crate::support::RunResult;
 use crate::support::process::{Child, Command};
 use crate::support::skips::{Need, require};
 
@@ -334,7 +335,7 @@ fn the_web_ui_shows_a_store_under_load_accurately() {
     let Some(report) = report else { return };
     println!("{report}");
 
-    let (code, stats, _) = beach(&dir, &["stats", "--json"]);
+    let RunResult { code, out: stats, .. } = beach(&dir, &["stats", "--json"]);
     assert_eq!(code, 0);
     let stats: Value = serde_json::from_str(stats.lines().next().expect("figures")).expect("JSON");
     let figure = |name: &str| stats[name].as_f64().unwrap_or_else(|| panic!("{name}: {stats}"));

@@ -1,6 +1,7 @@
 //! The states have the permissions, owners and modification times that the program left.
 
-use super::{Trial, can_trace};
+use super::can_trace;
+use crate::support::TestDir;
 use crate::support::skips::{Need, has};
 
 const UPDATE: &str = "echo true > new; chmod +x new; sync new; mv new app; sync .";
@@ -11,11 +12,12 @@ fn permissions_are_recorded_and_need_a_sync() {
         return;
     }
     // Running the file would fail where the temporary directory is mounted with `noexec`.
-    let trial =
-        |program| Trial::new("echo : > app; chmod +x app", program, "ls -l app | grep -q ^-rwx");
-    trial(UPDATE).json("", 0).assert_passes();
+    let trial = |program| {
+        TestDir::with_scripts("echo : > app; chmod +x app", program, "ls -l app | grep -q ^-rwx")
+    };
+    trial(UPDATE).power_report("", 0).assert_passes();
     let late = "echo true > new; sync new; chmod +x new; mv new app; sync .";
-    assert_eq!(trial(late).json("", 0).causes(), ["posix missing_sync new"]);
+    assert_eq!(trial(late).power_report("", 0).causes(), ["posix missing_sync new"]);
 }
 
 #[test]
@@ -23,8 +25,12 @@ fn a_missing_executable_is_a_failing_state_and_not_a_typo() {
     if !can_trace() {
         return;
     }
-    let trial = Trial::new("ln -s /bin/true app", "rm app; ln -s /bin/true app; sync .", "./app");
-    assert_eq!(trial.json("", 7).causes(), ["ext4 gap"]);
+    let trial = TestDir::with_scripts(
+        "ln -s /bin/true app",
+        "rm app; ln -s /bin/true app; sync .",
+        "./app",
+    );
+    assert_eq!(trial.power_report("", 7).causes(), ["ext4 gap"]);
 }
 
 /// Recovery rebuilds the output only if the input is newer, as `make` does.
@@ -35,12 +41,12 @@ fn modification_times_are_restored() {
         return;
     }
     let build = "if [ input -nt output ]; then cp input new; sync new; mv new output; sync .; fi";
-    let trial = Trial::new(
+    let trial = TestDir::with_scripts(
         "echo 1 > input; cp input output; touch -d 2020-01-01 input output",
         &format!("echo 2 > new; sync new; mv new input; sync .; {build}"),
         &format!("{build}; cmp input output"),
     );
-    trial.json("", 0).assert_passes();
+    trial.power_report("", 0).assert_passes();
 }
 
 #[test]
@@ -56,9 +62,9 @@ fn owners_are_restored() {
     }
     let program = "echo 1 > new; chown 1:2 new; sync new; mv new data/file";
     let check = r#"[ "$(stat -c %u . data | uniq)" = 65534 ] && { [ ! -e data/file ] || [ "$(stat -c %u:%g data/file)" = 1:2 ]; }"#;
-    let trial = Trial::new("mkdir data; chown 65534 . data", program, check);
-    trial.json("", 0).assert_passes();
-    assert_eq!(trial.run("stat -c %u scratch", 0).0, "0\n");
+    let trial = TestDir::with_scripts("mkdir data; chown 65534 . data", program, check);
+    trial.power_report("", 0).assert_passes();
+    assert_eq!(trial.sh("stat -c %u scratch", 0).out, "0\n");
 }
 
 /// A file that is created again has a later change time. The check also damages another file, without
@@ -69,12 +75,12 @@ fn an_unchanged_file_is_not_written_again_but_a_changed_one_is() {
         return;
     }
     let check = "stat -c %z still >> ../times; grep -q 1 victim && echo 2 1<> victim && [ ! -s z ]";
-    let trial = Trial::new(
+    let trial = TestDir::with_scripts(
         "echo 1 > still; echo 1 > victim; touch -d 2020-01-01 still victim",
         "mkdir x y; : > z",
         check,
     );
-    trial.json("", 0).assert_passes();
+    trial.power_report("", 0).assert_passes();
 
     // The last three checks belong to the control of the check, which copies all files.
     let times = trial.read("times");

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use beachdb::runtime::random::SplitMix64;
 
-use super::{SCRIPTS, Trial, can_trace};
+use super::{SCRIPTS, can_trace};
+use crate::support::TestDir;
 use crate::support::skips::{Need, has};
 
 /// Requires whole records of `$size` bytes in `data`, and one for each confirmation.
@@ -22,18 +23,18 @@ const WAYS_TO_SAVE: [&str; 5] = [
 ];
 
 /// Returns a program that saves a few records in a way that depends on the seed.
-fn generate(seed: u64) -> Trial {
+fn generate(seed: u64) -> TestDir {
     let size = [700, 3000, 5000, 9000][SplitMix64::new(seed).below(4) as usize];
     let save = WAYS_TO_SAVE[seed as usize % WAYS_TO_SAVE.len()];
     let program = format!(
         "size={size}; record() {{ printf '%0{size}d' 0; }}
         for n in $(seq ${{SAVES:-8}}); do {save}; echo saved; done"
     );
-    Trial::new(": > data", &program, &format!("size={size}\n{CHECK}"))
+    TestDir::with_scripts(": > data", &program, &format!("size={size}\n{CHECK}"))
 }
 
 /// Returns whether a command of `beach-crash` reports a violation.
-fn is_found_by(trial: &Trial, command: &str) -> bool {
+fn is_found_by(trial: &TestDir, command: &str) -> bool {
     let output = trial.shell(command).output().expect("a shell");
     assert!(matches!(output.status.code(), Some(0 | 7)), "{command}: {output:?}");
     !output.status.success()
@@ -58,7 +59,7 @@ fn disk_full_agrees_with_a_really_full_tmpfs() {
     let mut verdicts = BTreeSet::new();
     for seed in 0..5 {
         let trial = generate(seed);
-        let really_fails = !trial.run(ON_FULL_TMPFS, 0).0.is_empty();
+        let really_fails = !trial.sh(ON_FULL_TMPFS, 0).out.is_empty();
         let is_found = is_found_by(&trial, &format!("beach-crash disk-full {SCRIPTS}"));
         assert_eq!(is_found, really_fails, "seed {seed}: {}", trial.read("run.sh"));
         verdicts.insert(is_found);
@@ -83,7 +84,7 @@ fn run_finds_every_bug_that_plain_kills_find() {
     let mut verdicts = BTreeSet::new();
     for seed in 0..5 {
         let trial = generate(seed);
-        let really_fails = !trial.run(WITH_PLAIN_KILLS, 0).0.is_empty();
+        let really_fails = !trial.sh(WITH_PLAIN_KILLS, 0).out.is_empty();
         let is_found =
             is_found_by(&trial, &format!("beach-crash run --seed 1 --cycles 12 {SCRIPTS}"));
         assert!(is_found || !really_fails, "seed {seed}: {}", trial.read("run.sh"));

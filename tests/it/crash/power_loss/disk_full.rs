@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 
-use super::{NOT_GARBLED, SCRIPTS, Trial, can_trace, can_trace_python, python};
+use super::{NOT_GARBLED, SCRIPTS, can_trace, can_trace_python, python};
 use crate::inspect::schema::assert_valid;
+use crate::support::{RunResult, TestDir};
 
 const SETUP: &str = "seq 1000 > settings";
 
@@ -24,11 +25,11 @@ os.rename('settings.tmp', 'settings')"
     ))
 }
 
-impl Trial {
+impl TestDir {
     /// Tests the scripts on a full disk, and returns the objects of the JSON report.
     #[track_caller]
     fn on_full_disk(&self, options: &str, code: i32) -> Vec<Value> {
-        let (out, _) = self.run(&format!("beach-crash disk-full --json {options} {SCRIPTS}"), code);
+        let out = self.sh(&format!("beach-crash disk-full --json {options} {SCRIPTS}"), code).out;
         assert_valid("crash-disk-full", &out);
         self.assert_cleaned_up();
         out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
@@ -40,8 +41,8 @@ fn an_ignored_short_write_is_reported_with_its_call_and_the_next_one() {
     if !can_trace_python() {
         return;
     }
-    let trial = Trial::new(SETUP, &replacing("os.write(file, data)"), CHECK);
-    let (out, err) = trial.run(&format!("beach-crash disk-full {SCRIPTS}"), 7);
+    let trial = TestDir::with_scripts(SETUP, &replacing("os.write(file, data)"), CHECK);
+    let RunResult { out, err, .. } = trial.sh(&format!("beach-crash disk-full {SCRIPTS}"), 7);
     let expected = [
         "1. A full disk destroys data.",
         "      2  write settings.tmp    only 4,096 of 8,893 bytes fit",
@@ -72,7 +73,11 @@ fn every_kind_of_write_is_shortened() {
         "os.sendfile(file, source, done, 1 << 30)",
     ] {
         let trial = |program: String| {
-            Trial::new(SETUP, &replacing(&format!("{source}; done = 0\n{program}")), CHECK)
+            TestDir::with_scripts(
+                SETUP,
+                &replacing(&format!("{source}; done = 0\n{program}")),
+                CHECK,
+            )
         };
         assert_eq!(trial(write.to_owned()).on_full_disk("", 7)[0]["fitted"], 4096, "{write}");
         let report = trial(format!("while done < len(data): done += {write}")).on_full_disk("", 0);
@@ -89,10 +94,10 @@ fn a_rewrite_in_place_and_an_ignored_error_get_their_own_advice() {
         ("seq 2000 > settings", "call 1 gave up the old contents of settings"),
         ("seq 2000 > new || true; mv new settings", "failed, but the program went on"),
     ] {
-        let report = Trial::new(SETUP, program, CHECK).on_full_disk("", 7);
+        let report = TestDir::with_scripts(SETUP, program, CHECK).on_full_disk("", 7);
         assert!(report[0]["fix"].as_str().is_some_and(|it| it.contains(fix)), "{report:?}");
     }
-    Trial::new(SETUP, "seq 2000 > new; mv new settings", CHECK).on_full_disk("", 0);
+    TestDir::with_scripts(SETUP, "seq 2000 > new; mv new settings", CHECK).on_full_disk("", 0);
 }
 
 /// Recovery stops at the first incomplete line, so it loses every record that follows one.
@@ -104,7 +109,7 @@ fn an_append_after_a_failed_one_is_found_when_the_space_comes_back() {
     }
     let program = "for n in 1 2 3; do printf '%03000d\\n' $n | dd of=log bs=8k oflag=append conv=notrunc && echo saved; done; true";
     let check = r#"[ "$(awk 'length != 3000 { exit } { print }' log | wc -l)" -ge "$(wc -l < "$BEACH_PRINTED")" ]"#;
-    let report = Trial::new(": > log", program, check).on_full_disk("", 7);
+    let report = TestDir::with_scripts(": > log", program, check).on_full_disk("", 7);
     assert!(report[0]["temporary"] == true && report[0]["fitted"] == 1095, "{report:?}");
 }
 
@@ -115,7 +120,10 @@ fn a_program_that_retries_for_ever_hangs() {
         return;
     }
     let program = "until seq 2000 > new; do sleep 0.05; done; mv new settings";
-    assert_eq!(Trial::new(SETUP, program, CHECK).on_full_disk("--wait 2", 7)[0]["kind"], "hang");
+    assert_eq!(
+        TestDir::with_scripts(SETUP, program, CHECK).on_full_disk("--wait 2", 7)[0]["kind"],
+        "hang"
+    );
 }
 
 #[test]
@@ -124,12 +132,12 @@ fn an_append_within_a_block_fails_too_but_an_overwrite_never_does() {
         return;
     }
     let check = r#"[ "$BEACH_STATUS" != 0 ] || grep -q 2 log"#;
-    let trial = |program| Trial::new("echo 1 > log", program, check);
+    let trial = |program| TestDir::with_scripts("echo 1 > log", program, check);
     let report = trial("echo 2 >> log || true").on_full_disk("", 7);
     assert!(report[0]["path"] == "log" && report[0]["fitted"] == 0, "{report:?}");
     trial("echo 2 >> log").on_full_disk("", 0);
 
-    let (_, err) = trial("echo 2 1<> log").run(&format!("beach-crash disk-full {SCRIPTS}"), 4);
+    let err = trial("echo 2 1<> log").sh(&format!("beach-crash disk-full {SCRIPTS}"), 4).err;
     assert!(err.contains("the program needed no new space"), "{err}");
 }
 
@@ -139,8 +147,9 @@ fn a_write_to_a_temporary_file_outside_fails_too() {
         return;
     }
     let program = "new=$(mktemp); seq 2000 > $new; cp $new new || exit 1; mv new settings";
-    Trial::new(SETUP, program, CHECK).on_full_disk("", 0);
-    let report = Trial::new(SETUP, &format!("set +e; {program}"), CHECK).on_full_disk("", 7);
+    TestDir::with_scripts(SETUP, program, CHECK).on_full_disk("", 0);
+    let report =
+        TestDir::with_scripts(SETUP, &format!("set +e; {program}"), CHECK).on_full_disk("", 7);
     assert_eq!(report[0]["path"], "(temporary)", "{report:?}");
 }
 
@@ -158,7 +167,7 @@ fn beach_put_load_compact_and_backup_pass() {
     let line = "beach-crash disk-full --dir scratch --setup 'sh setup.sh' --db shop -- sh run.sh";
     // Each run must make the same calls, and a background job could race with `beach compact`.
     let setup = "beach config auto-compact=off; beach put a 1; beach flush; beach put b 2";
-    Trial::new(setup, program, "").run(line, 0);
+    TestDir::with_scripts(setup, program, "").sh(line, 0);
 }
 
 /// The first append fails whole, which is harmless. The 41st is the first that would be short.
@@ -170,7 +179,7 @@ fn an_append_that_crosses_a_block_boundary_is_a_kind_of_its_own() {
     let program =
         "for n in $(seq 50); do echo saving; printf '%099d\\n' $n >> log; echo saved; done";
     let check = "[ $(($(wc -c < log) % 100)) = 0 ]";
-    let report = Trial::new(": > log", program, check).on_full_disk("", 7);
+    let report = TestDir::with_scripts(": > log", program, check).on_full_disk("", 7);
     assert_eq!(report[0]["fitted"], 96, "{report:?}");
 }
 
@@ -183,7 +192,7 @@ fn the_other_calls_of_a_kind_are_tried_too() {
     let program =
         "for n in 1 2 3 4; do echo saving; echo $n > file$n || [ $n = 3 ]; echo saved $n; done";
     let check = r#"! grep -q 'saved 3' "$BEACH_PRINTED" || [ -s file3 ]"#;
-    let report = Trial::new("", program, check).on_full_disk("", 7);
+    let report = TestDir::with_scripts("", program, check).on_full_disk("", 7);
     assert_eq!(report[0]["path"], "file3", "{report:?}");
 }
 
@@ -194,7 +203,7 @@ fn a_rewrite_in_place_is_blamed_once_although_the_program_exits_with_0() {
     }
     let program = "set +e; mkdir cache; seq 2000 > settings; exit 0";
     let check = "tail -n 1 settings | grep -qx -e 1000 -e 2000";
-    let report = Trial::new(SETUP, program, check).on_full_disk("", 7);
+    let report = TestDir::with_scripts(SETUP, program, check).on_full_disk("", 7);
     assert!(
         report[0]["fix"].as_str().is_some_and(|it| it.contains("then rename it")),
         "{report:?}"
@@ -232,8 +241,9 @@ file = os.open('table', os.O_RDWR | os.O_CREAT)
 {steps}
 mmap.mmap(file, 8192)[:] = b'x' * 8192"
         ));
-        let (_, err) = Trial::new(setup, &program, NOT_GARBLED)
-            .run(&format!("beach-crash disk-full {SCRIPTS}"), if has_holes { 4 } else { 0 });
+        let err = TestDir::with_scripts(setup, &program, NOT_GARBLED)
+            .sh(&format!("beach-crash disk-full {SCRIPTS}"), if has_holes { 4 } else { 0 })
+            .err;
         assert_eq!(
             err.contains("the stores to the mapped file table were not tested"),
             has_holes,

@@ -1,17 +1,18 @@
 //! `beach-crash fsync-fails` with programs that handle a failed fsync in each of the usual ways.
 
-use super::{SCRIPTS, Trial, can_trace, can_trace_python, python};
+use super::{SCRIPTS, can_trace, can_trace_python, python};
 use crate::inspect::schema::assert_valid;
+use crate::support::{RunResult, TestDir};
 
 const CHECK: &str = r#"! grep -q saved "$BEACH_PRINTED" || grep -aq 'record 1' log || { echo 'record 1 is missing'; exit 1; }"#;
 
 /// Writes a record at the start of the log, without truncating it.
 const WRITE: &str = "echo 'record 1' 1<> log";
 
-impl Trial {
+impl TestDir {
     #[track_caller]
-    fn with_failing_fsync(&self, options: &str, code: i32) -> (String, String) {
-        self.run(&format!("beach-crash fsync-fails {options} {SCRIPTS}"), code)
+    fn with_failing_fsync(&self, options: &str, code: i32) -> RunResult {
+        self.sh(&format!("beach-crash fsync-fails {options} {SCRIPTS}"), code)
     }
 }
 
@@ -20,8 +21,9 @@ fn a_confirmation_after_a_second_fsync_is_reported() {
     if !can_trace() {
         return;
     }
-    let trial = Trial::new("", &format!("{WRITE}; sync log || sync log; echo saved"), CHECK);
-    let (out, err) = trial.with_failing_fsync("", 7);
+    let trial =
+        TestDir::with_scripts("", &format!("{WRITE}; sync log || sync log; echo saved"), CHECK);
+    let RunResult { out, err, .. } = trial.with_failing_fsync("", 7);
     let expected = [
         "1. A change was acknowledged although its fsync failed.",
         "      2  write log, 9 bytes at offset 0",
@@ -37,7 +39,7 @@ fn a_confirmation_after_a_second_fsync_is_reported() {
     assert_eq!(out, expected.join("\n"));
     assert!(err.starts_with("error: 1 failure with a failing fsync; to repeat"), "{err}");
     assert_eq!(trial.read("scratch.failed/1/log"), "");
-    assert_valid("crash-fsync-fails", &trial.with_failing_fsync("--json --calls", 7).0);
+    assert_valid("crash-fsync-fails", &trial.with_failing_fsync("--json --calls", 7).out);
     trial.assert_cleaned_up();
 }
 
@@ -51,7 +53,7 @@ fn a_program_passes_if_it_stops_writes_again_or_does_not_confirm() {
         format!("until {WRITE}; sync log; do :; done; echo saved"),
         format!("{WRITE}; if sync log; then echo saved; fi"),
     ] {
-        Trial::new("", &program, CHECK).with_failing_fsync("", 0);
+        TestDir::with_scripts("", &program, CHECK).with_failing_fsync("", 0);
     }
 }
 
@@ -70,7 +72,8 @@ except OSError: {reaction}
 os.link('/proc/self/fd/%d' % file, 'log', dst_dir_fd=os.open('.', os.O_RDONLY))
 print('saved')"
         ));
-        let (out, err) = Trial::new("", &program, CHECK).with_failing_fsync("", status);
+        let RunResult { out, err, .. } =
+            TestDir::with_scripts("", &program, CHECK).with_failing_fsync("", status);
         assert_eq!(out.contains("fsync (unnamed)    failed with EIO"), status == 7, "{out}");
         assert!(!err.contains("warning"), "{err}");
     }
@@ -81,8 +84,9 @@ fn every_sync_that_has_a_result_can_fail() {
     if !can_trace() {
         return;
     }
-    let (_, err) =
-        Trial::new("", &format!("{WRITE}; sync . && sync"), CHECK).with_failing_fsync("", 4);
+    let err = TestDir::with_scripts("", &format!("{WRITE}; sync . && sync"), CHECK)
+        .with_failing_fsync("", 4)
+        .err;
     assert!(err.contains("made no sync of a file that could fail"), "{err}");
 
     for (steps, rest) in [
@@ -90,8 +94,9 @@ fn every_sync_that_has_a_result_can_fail() {
         (&format!("{WRITE}; sync -f log"), ":"),
         ("echo 'record 1' > new; sync new", "mv new log"),
     ] {
-        Trial::new("", &format!("{steps}; {rest}; echo saved"), CHECK).with_failing_fsync("", 0);
-        Trial::new("", &format!("{steps} || true; {rest}; echo saved"), CHECK)
+        TestDir::with_scripts("", &format!("{steps}; {rest}; echo saved"), CHECK)
+            .with_failing_fsync("", 0);
+        TestDir::with_scripts("", &format!("{steps} || true; {rest}; echo saved"), CHECK)
             .with_failing_fsync("", 7);
     }
 }
@@ -113,13 +118,13 @@ fn beach_put_load_compact_and_the_server_pass() {
     }
     // Each run must make the same calls, and a background job could race with `beach compact`.
     let setup = "beach config auto-compact=off; beach put a 1; beach flush; beach put b 2";
-    let trial = Trial::new(setup, BEACH_SCRIPT, "");
+    let trial = TestDir::with_scripts(setup, BEACH_SCRIPT, "");
     let mut servers = vec![""];
     if cfg!(feature = "server") {
         servers.push("--server 'beach serve --port 0' --ready 'test -S shop/SOCKET'");
     }
     for server in servers {
         let options = "--dir scratch --setup 'sh setup.sh' --db shop";
-        trial.run(&format!("beach-crash fsync-fails {options} {server} -- sh run.sh"), 0);
+        trial.sh(&format!("beach-crash fsync-fails {options} {server} -- sh run.sh"), 0);
     }
 }

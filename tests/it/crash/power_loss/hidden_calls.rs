@@ -2,8 +2,9 @@
 //!
 //! The final contents are right in each of these programs, so only the record can show their bugs.
 
-use super::{NOT_GARBLED, SCRIPTS, Trial, can_trace, can_trace_python, python};
+use super::{NOT_GARBLED, SCRIPTS, can_trace, can_trace_python, python};
 use crate::support::skips::{Need, has};
+use crate::support::{RunResult, TestDir};
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
@@ -18,8 +19,9 @@ how = struct.pack('3Q', os.O_WRONLY | os.O_TRUNC, 0, 0x10)
 file = ctypes.CDLL(None).syscall(437, os.open('.', os.O_RDONLY), b'{path}', how, 24)
 os.write(file, b'new')"
         ));
-        let trial = Trial::new("echo old > data; ln -s /data link", &program, "test -s data");
-        let (out, _) = trial.text("", 7);
+        let trial =
+            TestDir::with_scripts("echo old > data; ln -s /data link", &program, "test -s data");
+        let out = trial.power_test("", 7).out;
         assert!(out.contains("1  truncate data to 0 bytes"), "{path}: {out}");
     }
 }
@@ -36,8 +38,8 @@ memory = mmap.mmap(os.open('data', os.O_RDWR), 4096)
 memory.madvise(mmap.MADV_REMOVE)
 memory[:] = b'1' * 4096",
     );
-    let trial = Trial::new("printf %04096d 0 > data", &program, "grep -aq '[01]' data");
-    let (out, _) = trial.text("", 7);
+    let trial = TestDir::with_scripts("printf %04096d 0 > data", &program, "grep -aq '[01]' data");
+    let out = trial.power_test("", 7).out;
     assert!(out.contains("1  madvise data, 4096 bytes at offset 0"), "{out}");
 }
 
@@ -58,7 +60,7 @@ memory.flush(0, {synced_size})
 assert ctypes.CDLL(None).linkat(-100, b'/proc/self/fd/%d' % file, -100, b'data', 0x400) == 0"
         ));
         let check = r#"[ ! -e data ] || [ "$(tr -cd N < data | wc -c)" = 8192 ]"#;
-        Trial::new("", &program, check).text("", status);
+        TestDir::with_scripts("", &program, check).power_test("", status);
     }
 }
 
@@ -75,14 +77,14 @@ os.write(os.open('data', os.O_WRONLY), b'N')
 ctypes.CDLL(None).prctl(4, 0, 0, 0, 0)
 print('saved')",
     );
-    let trial = Trial::new(
+    let trial = TestDir::with_scripts(
         "echo O > data",
         &program,
         r#"! grep -q saved "$BEACH_PRINTED" || grep -q N data"#,
     );
     let without_capability = r#"[ "$(id -u)" != 0 ] || set -- setpriv --bounding-set -sys_ptrace"#;
-    let (_, err) =
-        trial.run(&format!(r#"{without_capability}; "$@" beach-crash power {SCRIPTS}"#), 4);
+    let RunResult { err, .. } =
+        trial.sh(&format!(r#"{without_capability}; "$@" beach-crash power {SCRIPTS}"#), 4);
     assert!(err.contains("has made itself non-dumpable"), "{err}");
 }
 
@@ -110,8 +112,9 @@ os.fsync(log)
 print('saved')"
         ));
         let check = r#"! grep -q saved "$BEACH_PRINTED" || grep -q tide log"#;
-        let (_, err) =
-            Trial::new(": > log; : > wal", &program, check).text("", if is_early { 4 } else { 0 });
+        let err = TestDir::with_scripts(": > log; : > wal", &program, check)
+            .power_test("", if is_early { 4 } else { 0 })
+            .err;
         let reason = "a reply was sent after call 1 (write log) and before call 2 (fsync log)";
         assert_eq!(err.contains("a reply was sent"), is_early, "{steps}: {err}");
         assert_eq!(err.contains(reason), is_early, "{err}");
@@ -123,13 +126,13 @@ fn list_and_replay_explain_a_directory_of_kept_states() {
     if !can_trace() {
         return;
     }
-    let trial = Trial::new("echo 0 > data", "echo 1 > data", "test -s data");
-    trial.text("", 7);
+    let trial = TestDir::with_scripts("echo 0 > data", "echo 1 > data", "test -s data");
+    trial.power_test("", 7);
     assert!(
-        trial.run("beach-crash list scratch.failed", 0).0.contains("scratch.failed/beach-crash-")
+        trial.sh("beach-crash list scratch.failed", 0).out.contains("scratch.failed/beach-crash-")
     );
     for path in ["scratch.failed", "scratch.failed/1"] {
-        let (_, err) = trial.run(&format!("beach-crash replay {path}"), 2);
+        let err = trial.sh(&format!("beach-crash replay {path}"), 2).err;
         assert!(err.contains("run: beach-crash list scratch.failed"), "{path}: {err}");
     }
 }
@@ -141,15 +144,15 @@ fn only_an_extended_attribute_with_data_gives_no_verdict() {
     if !can_trace_python() || !has(Need::FileSystem, probe) {
         return;
     }
-    Trial::new("echo a > data", "sed -i s/a/b/ data", NOT_GARBLED).text("", 0);
+    TestDir::with_scripts("echo a > data", "sed -i s/a/b/ data", NOT_GARBLED).power_test("", 0);
     let program = python("import os; os.setxattr('data', 'user.sum', b'1')");
-    let trial = Trial::new("echo a > data", &program, NOT_GARBLED);
-    let (_, err) = trial.text("", 4);
+    let trial = TestDir::with_scripts("echo a > data", &program, NOT_GARBLED);
+    let err = trial.power_test("", 4).err;
     assert!(err.contains("extended attribute of data"), "{err}");
 
     // The kill test does without a record.
-    trial.write("run.sh", &format!("echo b >> data; {program}"));
-    let (out, _) = trial.run(&format!("beach-crash run --seed 1 --cycles 6 {SCRIPTS}"), 0);
+    trial.file("run.sh", format!("echo b >> data; {program}"));
+    let out = trial.sh(&format!("beach-crash run --seed 1 --cycles 6 {SCRIPTS}"), 0).out;
     assert!(out.contains("not on a record, because the program changes an extended"), "{out}");
 }
 
@@ -168,8 +171,9 @@ os.write(log, b'record')
 os.fsync(log)",
     );
     for test in ["run --cycles 1", "power", "disk-full", "fsync-fails"] {
-        let (out, _) =
-            Trial::new("", &program, NOT_GARBLED).run(&format!("beach-crash {test} {SCRIPTS}"), 0);
+        let out = TestDir::with_scripts("", &program, NOT_GARBLED)
+            .sh(&format!("beach-crash {test} {SCRIPTS}"), 0)
+            .out;
         assert!(out.contains("tested without io_uring"), "{test}: {out}");
     }
 }
@@ -186,7 +190,8 @@ table = mmap.mmap(os.open('table', os.O_RDWR), 0)
 table.flush()
 table[0:1] = b'!'; os.mkdir('other'); table[0:1] = b'y'",
     );
-    Trial::new("yes | head -c 70M > table", &program, "head -c 1 table | grep -q y").text("", 7);
+    TestDir::with_scripts("yes | head -c 70M > table", &program, "head -c 1 table | grep -q y")
+        .power_test("", 7);
 }
 
 /// On an overlay of two file systems, a file has another device number than its directory.
@@ -194,7 +199,7 @@ table[0:1] = b'!'; os.mkdir('other'); table[0:1] = b'y'",
 fn syncfs_of_a_file_on_an_overlay_is_recorded() {
     let mount = "mkdir lower upper work merged && mount -t tmpfs none lower &&
         mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work,xino=off merged";
-    let trial = Trial::new(
+    let trial = TestDir::with_scripts(
         ": > log",
         "echo 1 >> log; sync -f log; echo saved",
         r#"! grep -q saved "$BEACH_PRINTED" || test -s log"#,
@@ -207,8 +212,8 @@ fn syncfs_of_a_file_on_an_overlay_is_recorded() {
         return;
     }
     let test = format!("beach-crash power {}", SCRIPTS.replace("scratch", "merged/scratch"));
-    trial.write("inside.sh", &format!("{mount} && {test}"));
-    trial.run("unshare --mount --propagation private sh inside.sh", 0);
+    trial.file("inside.sh", format!("{mount} && {test}"));
+    trial.sh("unshare --mount --propagation private sh inside.sh", 0);
 }
 
 /// A real kill falls before a store to mapped memory only by chance.
@@ -224,6 +229,6 @@ os.mkdir('marker')
 memory[:3] = b'new'",
     );
     let check = "[ ! -e marker ] || grep -q new data";
-    let (out, _) = Trial::new("echo old > data", &program, check).text("", 7);
+    let out = TestDir::with_scripts("echo old > data", &program, check).power_test("", 7).out;
     assert!(out.contains("A crash between two calls") && !out.contains("kill -9"), "{out}");
 }

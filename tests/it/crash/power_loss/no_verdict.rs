@@ -1,6 +1,7 @@
 //! A test that could not have found a bug exits with status 4, and says why.
 
-use super::{NOT_GARBLED, Trial, can_trace};
+use super::{NOT_GARBLED, can_trace};
+use crate::support::{RunResult, TestDir};
 
 #[test]
 fn a_faulty_setup_program_or_check_gives_no_verdict() {
@@ -15,8 +16,8 @@ fn a_faulty_setup_program_or_check_gives_no_verdict() {
         ("", write, "[ -e file ]", "the check rejects the starting contents"),
         ("", write, "[ ! -e file ]", "the check rejects the final contents"),
     ] {
-        let trial = Trial::new(setup, program, check);
-        let (out, err) = trial.text("--json", 4);
+        let trial = TestDir::with_scripts(setup, program, check);
+        let RunResult { out, err, .. } = trial.power_test("--json", 4);
         assert!(out.is_empty() && err.contains(&format!("no verdict: {why}")), "{why}: {out}{err}");
         trial.assert_cleaned_up();
     }
@@ -32,10 +33,10 @@ fn a_change_by_an_untraced_process_gives_no_verdict_unless_the_file_is_ignored()
     let program = "echo 1 > file; : > ../ready; until [ -e ../go ]; do sleep 0.01; done";
     for (name, options, code) in [("notes", "", 4), ("stray", "", 4), ("stray", "--ignore 's*'", 0)]
     {
-        let trial = Trial::new("echo old > notes", program, NOT_GARBLED);
-        let child = trial.start(options);
-        trial.write(&format!("scratch/{name}"), "new\n");
-        trial.write("go", "");
+        let trial = TestDir::with_scripts("echo old > notes", program, NOT_GARBLED);
+        let child = trial.start_power_test(options);
+        trial.file(&format!("scratch/{name}"), "new\n");
+        trial.file("go", "");
         let output = child.wait_with_output().expect("a status");
         let err = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{name}: {err}");
@@ -52,8 +53,8 @@ fn a_huge_file_is_refused_and_the_limit_is_stated() {
     }
     let huge = "truncate -s 100G huge";
     for (setup, program) in [(huge, "echo 1 > file"), ("", huge)] {
-        let trial = Trial::new(setup, program, "true");
-        let (_, err) = trial.text("", 4);
+        let trial = TestDir::with_scripts(setup, program, "true");
+        let err = trial.power_test("", 4).err;
         assert!(err.contains("no verdict") && err.contains("1 GiB"), "{err}");
         trial.assert_cleaned_up();
     }
@@ -64,8 +65,8 @@ fn a_file_that_is_only_in_the_starting_directory_gets_advice() {
     if !can_trace() {
         return;
     }
-    let trial = Trial::new("", "cat ./input.txt > copy", "true");
-    trial.write("input.txt", "1\n");
-    let (_, err) = trial.text("", 4);
+    let trial = TestDir::with_scripts("", "cat ./input.txt > copy", "true");
+    trial.file("input.txt", "1\n");
+    let err = trial.power_test("", 4).err;
     assert!(err.contains("write \"$BEACH_START_DIR/./input.txt\""), "{err}");
 }

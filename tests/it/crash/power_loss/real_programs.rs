@@ -1,9 +1,8 @@
 //! Real programs get the expected verdicts: gzip, BeachDB, and the four programs of
 //! `examples/crash_tests`.
 
-use std::process::Output;
-
-use super::{JsonReport, Trial, can_trace};
+use super::{JsonReport, can_trace};
+use crate::support::{RunResult, TestDir};
 
 /// Creates a store that has one key in an SSTable and one in its WAL.
 const CREATE_STORE: &str =
@@ -16,7 +15,7 @@ const PUT: &str = r#"echo '{"op":"put","key":"a","value":"3"}'; beach put a 3; e
 fn test_store(setup: &str, program: &str, code: i32) -> JsonReport {
     let line =
         "beach-crash power --json --dir scratch --setup 'sh setup.sh' --db shop -- sh run.sh";
-    JsonReport::parse(&Trial::new(setup, program, "").run(line, code).0)
+    JsonReport::parse(&TestDir::with_scripts(setup, program, "").sh(line, code).out)
 }
 
 /// One cell of the manual's table of verdicts.
@@ -64,13 +63,12 @@ impl Verdict {
         };
         let options = if test == "run" { "--cycles 10" } else { "" };
 
-        let output = with_examples(&Trial::empty(), &format!("bash {script} {test} {options}"));
-        let report = String::from_utf8_lossy(&output.stdout);
-        if output.status.code() == Some(code) && report.contains(reason) {
+        let output = with_examples(&TestDir::new(), &format!("bash {script} {test} {options}"));
+        let report = output.out;
+        if output.code == code && report.contains(reason) {
             return None;
         }
-        let errors = String::from_utf8_lossy(&output.stderr);
-        Some(format!("{}\n{report}{errors}", output.status))
+        Some(format!("status {}\n{report}{}", output.code, output.err))
     }
 }
 
@@ -78,7 +76,7 @@ impl Verdict {
 ///
 /// PostgreSQL refuses to run as root. Another user may be unable to read the repository and the build, so
 /// the command gets a copy of `beach-crash` too.
-fn with_examples(trial: &Trial, command: &str) -> Output {
+fn with_examples(trial: &TestDir, command: &str) -> RunResult {
     let line = r#"set -e
         cp "$EXAMPLES"/*.sh "$(command -v beach-crash)" .
         as_user=
@@ -90,13 +88,7 @@ fn with_examples(trial: &Trial, command: &str) -> Output {
     let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/crash_tests");
     // `power` starts PostgreSQL once for each of several hundred states.
     let timeout = std::time::Duration::from_secs(1800);
-    trial
-        .shell(line)
-        .arg(command)
-        .env("EXAMPLES", examples)
-        .timeout(timeout)
-        .output()
-        .expect("a shell")
+    RunResult::of(trial.shell(line).arg(command).env("EXAMPLES", examples).timeout(timeout))
 }
 
 #[test]
@@ -111,7 +103,7 @@ fn the_example_scripts_refuse_a_misspelt_setting() {
         "postgresql.sh fsync=on plan",
     ] {
         let line = format!(r#"bash "$REPOSITORY"/examples/crash_tests/{script} power"#);
-        let output = Trial::empty()
+        let output = TestDir::new()
             .shell(&line)
             .env("REPOSITORY", env!("CARGO_MANIFEST_DIR"))
             .output()
@@ -134,20 +126,17 @@ fn the_example_scripts_print_a_command_that_reproduces_a_lost_write() {
         ("git", "all"),
         ("postgresql", "fsync=on repair"),
     ] {
-        let trial = Trial::empty();
-        trial.write("edit.sed", r"s/^# The check runs.*/program=$'\\necho never\\n'$program/");
+        let trial = TestDir::new();
+        trial.file("edit.sed", r"s/^# The check runs.*/program=$'\\necho never\\n'$program/");
         let test = format!(
             "sed -f edit.sed {name}.sh > lying.sh; bash lying.sh {settings} run --kill-at 1:any:1"
         );
-        let report = String::from_utf8(with_examples(&trial, &test).stdout).expect("text");
+        let report = with_examples(&trial, &test).text().to_owned();
         let report = report.split("The kept states need").next().unwrap_or_default();
 
         let again = with_examples(&trial, crate::crash::programs::repeat_command(report));
-        let text = String::from_utf8_lossy(&again.stdout);
-        assert!(
-            again.status.code() == Some(7) && text.contains("acknowledged but lost: never"),
-            "{report}{text}"
-        );
+        let text = again.out;
+        assert!(again.code == 7 && text.contains("acknowledged but lost: never"), "{report}{text}");
     }
 }
 
@@ -176,10 +165,10 @@ fn gzip_can_lose_both_copies_unless_it_is_synchronous() {
         return;
     }
     let check = "[ -e data ] || gzip --test data.gz";
-    let trial = |program| Trial::new("seq 3000 > data", program, check);
-    let causes = trial("gzip data").json("", 7).causes();
+    let trial = |program| TestDir::with_scripts("seq 3000 > data", program, check);
+    let causes = trial("gzip data").power_report("", 7).causes();
     assert_eq!(causes, ["ext4 missing_sync data.gz", "posix missing_sync ."]);
-    trial("gzip --synchronous data").json("", 0).assert_passes();
+    trial("gzip --synchronous data").power_report("", 0).assert_passes();
 }
 
 #[test]
@@ -222,7 +211,9 @@ fn beach_backup_and_beach_restore_pass() {
           [ "$(beach --db "$store" scan)" = "$(printf 'a\t1\nb\t2')" ] || exit 1
         done < "$BEACH_PRINTED""#;
     let backup = "beach --db shop backup backups";
-    Trial::new(CREATE_STORE, backup, check).json("", 0).assert_passes();
+    TestDir::with_scripts(CREATE_STORE, backup, check).power_report("", 0).assert_passes();
     let restore = "beach --db restored restore backups >&2; echo restored";
-    Trial::new(&format!("{CREATE_STORE}; {backup}"), restore, check).json("", 0).assert_passes();
+    TestDir::with_scripts(&format!("{CREATE_STORE}; {backup}"), restore, check)
+        .power_report("", 0)
+        .assert_passes();
 }

@@ -3,7 +3,8 @@
 //! Each program runs twice. It must pass as it is written, and it must fail without one of its syncs.
 //! The first run shows that the sync is recorded, and the second that the write is recorded.
 
-use super::{Trial, can_trace, can_trace_python, python};
+use super::{can_trace, can_trace_python, python};
+use crate::support::TestDir;
 
 /// Requires the text `record N;` in the file `log` for each printed line `saved N`.
 const CHECK_RECORDS: &str = r#"while read -r _ n; do
@@ -13,10 +14,10 @@ done < "$BEACH_PRINTED""#;
 /// Asserts that the trial passes. Then replaces `sync` with `weaker` in its program, and asserts that
 /// the only cause is a missing sync of `target`.
 #[track_caller]
-fn assert_sync_is_needed(trial: &Trial, sync: &str, weaker: &str, target: &str) {
-    trial.json("", 0).assert_passes();
-    trial.write("run.sh", &trial.read("run.sh").replace(sync, weaker));
-    assert_eq!(trial.json("", 7).causes(), [format!("ext4 missing_sync {target}")]);
+fn assert_sync_is_needed(trial: &TestDir, sync: &str, weaker: &str, target: &str) {
+    trial.power_report("", 0).assert_passes();
+    trial.file("run.sh", trial.read("run.sh").replace(sync, weaker));
+    assert_eq!(trial.power_report("", 7).causes(), [format!("ext4 missing_sync {target}")]);
 }
 
 #[test]
@@ -29,7 +30,12 @@ fn a_write_with_o_dsync_by_a_child_process_is_durable() {
       echo "record $n;" | dd of=log oflag=append,dsync conv=notrunc
       echo "saved $n"
     done"#;
-    assert_sync_is_needed(&Trial::new(": > log", program, CHECK_RECORDS), ",dsync", "", "log");
+    assert_sync_is_needed(
+        &TestDir::with_scripts(": > log", program, CHECK_RECORDS),
+        ",dsync",
+        "",
+        "log",
+    );
 }
 
 /// The faulty version calls `msync` for the first page, which holds no record.
@@ -48,7 +54,11 @@ for n in 1, 2, 3:
     log.flush(n * page, page)
     print("saved", n)"#,
     );
-    let trial = Trial::new("truncate -s $((4 * $(getconf PAGESIZE))) log", &program, CHECK_RECORDS);
+    let trial = TestDir::with_scripts(
+        "truncate -s $((4 * $(getconf PAGESIZE))) log",
+        &program,
+        CHECK_RECORDS,
+    );
     assert_sync_is_needed(&trial, "flush(n * page,", "flush(0,", "log");
 }
 
@@ -68,7 +78,7 @@ os.fsync(os.open(".", os.O_RDONLY))
 os.unlink("original")"#,
     );
     let check = "[ -e original ] || seq 3000 | cmp - copy";
-    let trial = Trial::new("seq 3000 > original", &program, check);
+    let trial = TestDir::with_scripts("seq 3000 > original", &program, check);
     assert_sync_is_needed(&trial, "os.fsync(copy)", "", "copy");
 }
 
@@ -86,7 +96,7 @@ fn an_open_file_is_followed_when_its_directory_is_renamed() {
         echo 'record 1;' >&3
         sync final/log
         echo saved 1";
-    let trial = Trial::new("", program, &CHECK_RECORDS.replace(" log ", " final/log "));
+    let trial = TestDir::with_scripts("", program, &CHECK_RECORDS.replace(" log ", " final/log "));
     assert_sync_is_needed(&trial, "sync final/log", "", "final/log");
 }
 
@@ -108,7 +118,7 @@ def save(first):
 for first in 10, 20, 30:
     threading.Thread(target=save, args=[first]).start()"#,
     );
-    let trial = Trial::new(": > log", &program, CHECK_RECORDS);
+    let trial = TestDir::with_scripts(": > log", &program, CHECK_RECORDS);
     assert_sync_is_needed(&trial, "os.fdatasync(log)", "", "log");
 }
 
@@ -128,8 +138,9 @@ assert ctypes.CDLL(None).sync_file_range(log, ctypes.c_long(0), ctypes.c_long(0)
 os.fsync(os.open("barrier", os.O_WRONLY | os.O_CREAT))
 print("saved 1")"#,
     );
-    let causes =
-        |program: &str, code| Trial::new(": > log", program, CHECK_RECORDS).json("", code).causes();
+    let causes = |program: &str, code| {
+        TestDir::with_scripts(": > log", program, CHECK_RECORDS).power_report("", code).causes()
+    };
     assert_eq!(causes(&program, 0), ["posix missing_sync log"]);
     assert_eq!(causes(&program.replace(", 7)", ", 2)"), 7), ["ext4 missing_sync log"]);
 }
@@ -147,13 +158,16 @@ fn an_ignored_file_that_was_synced_gets_its_new_name_durably() {
         ("; sync part; touch -d 2020-01-01 part", "; touch part"),
     ] {
         let trial = |sync| {
-            Trial::new(
+            TestDir::with_scripts(
                 "",
                 &format!("{write}{sync}\nmv part log\nsync .\necho saved 1"),
                 CHECK_RECORDS,
             )
         };
-        trial(sync).json("--ignore part", 0).assert_passes();
-        assert_eq!(trial(weaker).json("--ignore part", 7).causes(), ["ext4 missing_sync log"]);
+        trial(sync).power_report("--ignore part", 0).assert_passes();
+        assert_eq!(
+            trial(weaker).power_report("--ignore part", 7).causes(),
+            ["ext4 missing_sync log"]
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! `--server` and `--ready` work in all tests of a program.
 
-use super::{NOT_GARBLED, Trial, can_trace};
+use super::{NOT_GARBLED, can_trace};
+use crate::support::TestDir;
 
 /// This server refuses to start if its `state` is empty. It is ready once it has written its
 /// process id to a file outside `--dir`.
@@ -12,14 +13,14 @@ const READY: &str = r#"kill -0 "$(cat "$BEACH_START_DIR/pid")""#;
 const OPTIONS: &str = "--server 'sh server.sh' --ready 'sh ready.sh' --ignore pid --ignore memory";
 
 /// The program and the check both fail unless the server runs.
-fn server_trial(program: &str) -> Trial {
-    let trial = Trial::new(
+fn server_trial(program: &str) -> TestDir {
+    let trial = TestDir::with_scripts(
         "echo 0 > state",
         &format!("{READY}\n{program}"),
         &format!("{READY} && {NOT_GARBLED}"),
     );
-    trial.write("server.sh", SERVER);
-    trial.write("ready.sh", READY);
+    trial.file("server.sh", SERVER);
+    trial.file("ready.sh", READY);
     trial
 }
 
@@ -28,10 +29,10 @@ fn a_server_that_does_not_come_up_after_a_power_cut_fails_the_test() {
     if !can_trace() {
         return;
     }
-    let (out, _) = server_trial("echo 1 > state; sync state").text(OPTIONS, 7);
+    let out = server_trial("echo 1 > state; sync state").power_test(OPTIONS, 7).out;
     let found = "   The check found: the server did not come up; the end of its log:\n      state is empty\n";
     assert!(out.contains(found), "{out}");
-    server_trial("echo 1 > new; sync new; mv new state").json(OPTIONS, 0).assert_passes();
+    server_trial("echo 1 > new; sync new; mv new state").power_report(OPTIONS, 0).assert_passes();
 }
 
 #[test]
@@ -42,12 +43,12 @@ fn a_server_is_started_in_the_tests_of_a_full_disk_and_of_kills() {
     }
     let trial = server_trial("echo 1 > state");
     let line = format!("beach-crash disk-full {OPTIONS} {}", super::SCRIPTS);
-    assert!(trial.run(&line, 7).0.contains("state is empty"));
+    assert!(trial.sh(&line, 7).out.contains("state is empty"));
 
-    trial.write("run.sh", "while :; do echo 1 > state; echo saved; done");
+    trial.file("run.sh", "while :; do echo 1 > state; echo saved; done");
     let kills =
         format!("beach-crash run {OPTIONS} --check 'sh check.sh' --kill-at 1:write:1 -- sh run.sh");
-    let (_, err) = trial.run(&kills, 7);
+    let err = trial.sh(&kills, 7).err;
     assert!(err.contains("state is empty"), "{err}");
 }
 
@@ -57,9 +58,9 @@ fn a_server_that_never_starts_or_is_already_running_is_not_blamed_on_a_crash() {
         return;
     }
     let trial = server_trial("echo 1 > file");
-    let (_, err) = trial.text("--server 'echo no licence; exit 3' --ready false", 4);
+    let err = trial.power_test("--server 'echo no licence; exit 3' --ready false", 4).err;
     assert!(err.contains("the server did not come up") && err.contains("no licence"), "{err}");
-    let (_, err) = trial.text("--server 'sh server.sh' --ready true", 2);
+    let err = trial.power_test("--server 'sh server.sh' --ready true", 2).err;
     assert!(err.contains("although the server has not been started"), "{err}");
 }
 
@@ -71,11 +72,11 @@ fn a_panic_above_a_long_stack_trace_is_quoted_and_the_whole_log_is_kept() {
     let trial = server_trial("echo 1 > state; sync state");
     let panics =
         "[ -s state ] || { echo 'FATAL: not yet'; echo 'panic: no header'; seq 2000; exit 2; }";
-    trial.write("server.sh", &format!("{panics}\n{SERVER}"));
+    trial.file("server.sh", format!("{panics}\n{SERVER}"));
 
     // The second test must accept the log as a result of the first.
     for _ in 0..2 {
-        let (out, _) = trial.text(OPTIONS, 7);
+        let out = trial.power_test(OPTIONS, 7).out;
         assert!(
             out.contains("the server did not come up; its log says: panic: no header\n"),
             "{out}"
@@ -90,13 +91,14 @@ fn a_panic_above_a_long_stack_trace_is_quoted_and_the_whole_log_is_kept() {
 
 /// The file `memory` lies outside `--dir`, and stands for the server's memory. Each start of the
 /// server loads it from `state`.
-fn caching_server_trial(program: &str) -> Trial {
+fn caching_server_trial(program: &str) -> TestDir {
     let memory = r#"memory="$BEACH_START_DIR/memory""#;
     let check = r#"! grep -qx ok "$BEACH_PRINTED" || grep -q low "$memory""#;
-    let trial = Trial::new("", &format!("{memory}\n{program}"), &format!("{memory}\n{check}"));
-    trial.write("setup.sh", r"printf 'moon\tfull\n' > state");
-    trial.write("server.sh", &format!("{memory}; cat state > \"$memory\"\n{SERVER}"));
-    trial.write("ready.sh", READY);
+    let trial =
+        TestDir::with_scripts("", &format!("{memory}\n{program}"), &format!("{memory}\n{check}"));
+    trial.file("setup.sh", r"printf 'moon\tfull\n' > state");
+    trial.file("server.sh", format!("{memory}; cat state > \"$memory\"\n{SERVER}"));
+    trial.file("ready.sh", READY);
     trial
 }
 
@@ -110,14 +112,14 @@ fn a_server_that_holds_a_confirmed_change_only_in_memory_fails_the_test() {
     }
     for (before, confirmation) in [("", 2), ("mkdir cache;", 3)] {
         let trial = caching_server_trial(&format!("{before} {PUT_IN_MEMORY}; echo done"));
-        let report = trial.json(OPTIONS, 7);
+        let report = trial.power_report(OPTIONS, 7);
         assert_eq!(report.causes(), ["ext4 gap"]);
         assert_eq!(report.of_kind("cause")[0]["calls"], serde_json::json!([confirmation]));
 
         let dump = r#"--dump 'cat "$BEACH_START_DIR/memory"' -- sh run.sh"#;
         let line =
             format!("beach-crash power {OPTIONS} --dir scratch --setup 'sh setup.sh' {dump}");
-        let (out, _) = trial.run(&line, 7);
+        let out = trial.sh(&line, 7).out;
         assert!(out.contains("The check passes only until the server is killed"), "{out}");
     }
 }
@@ -128,7 +130,7 @@ fn a_gap_before_a_loss_at_the_last_kill_is_reported_too() {
         return;
     }
     let trial = caching_server_trial(&format!("echo moon > state; sync state; {PUT_IN_MEMORY}"));
-    assert_eq!(trial.json(OPTIONS, 7).causes()[..2], ["ext4 gap", "ext4 gap"]);
+    assert_eq!(trial.power_report(OPTIONS, 7).causes()[..2], ["ext4 gap", "ext4 gap"]);
 }
 
 #[test]
@@ -136,8 +138,8 @@ fn a_check_that_also_fails_against_the_running_server_gives_no_verdict() {
     if !can_trace() {
         return;
     }
-    let (_, err) = caching_server_trial("mkdir cache; echo ok").text(OPTIONS, 4);
+    let err = caching_server_trial("mkdir cache; echo ok").power_test(OPTIONS, 4).err;
     assert!(err.contains("did not pass against the running server either"), "{err}");
-    let (_, err) = caching_server_trial("echo idle").text(OPTIONS, 4);
+    let err = caching_server_trial("echo idle").power_test(OPTIONS, 4).err;
     assert!(err.contains("the program changed nothing"), "{err}");
 }

@@ -4,7 +4,8 @@ use std::os::unix::process::ExitStatusExt as _;
 
 use rustix::process::Signal;
 
-use super::{Trial, can_trace};
+use super::can_trace;
+use crate::support::TestDir;
 
 /// Lists the names, kinds, permissions and contents of everything in the directory `outside`.
 const LIST_OUTSIDE: &str = "find outside -printf '%p %y %m\\n' | sort; cat outside/file";
@@ -20,11 +21,11 @@ fn a_directory_with_files_and_a_symbolic_link_are_refused_and_left_unchanged() {
         ("mkdir real; ln -s real scratch", "is a symbolic link"),
         ("echo mine > scratch", "is not a directory"),
     ] {
-        let trial = Trial::new("echo 0 > file", "echo 1 > file", "true");
-        trial.run(prepare, 0);
-        let list = || trial.run("find . -mindepth 1 -printf '%p %y %i %s %C@\\n' | sort", 0).0;
+        let trial = TestDir::with_scripts("echo 0 > file", "echo 1 > file", "true");
+        trial.sh(prepare, 0);
+        let list = || trial.sh("find . -mindepth 1 -printf '%p %y %i %s %C@\\n' | sort", 0).out;
         let before = list();
-        let (_, err) = trial.text("", 2);
+        let err = trial.power_test("", 2).err;
         assert!(err.contains(&format!("--dir scratch {why}")), "{prepare}: {err}");
         assert_eq!(list(), before, "{prepare}");
     }
@@ -35,11 +36,11 @@ fn kept_states_are_replaced_only_if_the_user_has_not_changed_them() {
     if !can_trace() {
         return;
     }
-    let trial = Trial::new("echo 0 > file", "echo 1 > file", "[ -s file ]");
-    trial.text("", 7);
-    trial.text("", 7);
-    trial.write("scratch.failed/1/file", "mine");
-    let (_, err) = trial.text("", 2);
+    let trial = TestDir::with_scripts("echo 0 > file", "echo 1 > file", "[ -s file ]");
+    trial.power_test("", 7);
+    trial.power_test("", 7);
+    trial.file("scratch.failed/1/file", "mine");
+    let err = trial.power_test("", 2).err;
     assert!(err.contains("scratch.failed is needed for the results"), "{err}");
     assert_eq!(trial.read("scratch.failed/1/file"), "mine");
 }
@@ -60,11 +61,11 @@ fn links_that_a_check_leaves_are_never_followed() {
            rm -r sub && ln -s "$out" sub && ln -sf "$out/file" "$BEACH_PRINTED""#,
         "cd .. && rm -r scratch && ln -s outside scratch",
     ] {
-        let trial = Trial::new(setup, program, &format!("{verify}\n{plant}"));
-        trial.run("mkdir -m 700 outside; echo mine > outside/file; chmod 600 outside/file", 0);
-        let before = trial.run(LIST_OUTSIDE, 0);
-        trial.json("", 0).assert_passes();
-        assert_eq!(trial.run(LIST_OUTSIDE, 0), before, "{plant}");
+        let trial = TestDir::with_scripts(setup, program, &format!("{verify}\n{plant}"));
+        trial.sh("mkdir -m 700 outside; echo mine > outside/file; chmod 600 outside/file", 0);
+        let before = trial.sh(LIST_OUTSIDE, 0);
+        trial.power_report("", 0).assert_passes();
+        assert_eq!(trial.sh(LIST_OUTSIDE, 0), before, "{plant}");
         trial.assert_cleaned_up();
     }
 }
@@ -81,12 +82,12 @@ fn ctrl_c_during_the_setup_the_program_or_a_check_leaves_no_process() {
         setsid sh -c 'echo $$ >> ../pids; : > ../ready; exec sleep 600' &
         exec sleep 600";
     for (setup, program, check) in [(hang, write, "true"), ("", hang, "true"), ("", write, hang)] {
-        let trial = Trial::new(setup, program, check);
-        let mut child = trial.start("--wait 600 --ignore pids --ignore ready");
+        let trial = TestDir::with_scripts(setup, program, check);
+        let mut child = trial.start_power_test("--wait 600 --ignore pids --ignore ready");
         child.signal(Signal::INT);
         assert_eq!(child.wait().expect("a status").signal(), Some(Signal::INT.as_raw()));
         assert_eq!(trial.read("pids").lines().count(), 2);
-        trial.run("for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);
+        trial.sh("for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);
         trial.assert_cleaned_up();
     }
 }

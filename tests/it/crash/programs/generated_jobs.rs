@@ -6,8 +6,8 @@
 
 use beachdb::lab::SeededRng;
 
-use super::{Trial, repeat_command};
-use crate::support::{by_tier, chosen_seeds};
+use super::repeat_command;
+use crate::support::{TestDir, by_tier, chosen_seeds};
 
 /// In the scripts, `@` precedes each change. The job exits with 9 at the change that `STOP` numbers.
 const STOP: &str = "[ $((STOP -= 1)) != 0 ] || exit 9;";
@@ -185,7 +185,7 @@ fn pipeline(rng: &mut SeededRng, is_faulty: bool) -> Job {
 }
 
 /// Returns the fewest stops after which the job fails or leaves a wrong result, or 0 if two do no harm.
-fn harmful_stop_count(trial: &Trial) -> u64 {
+fn harmful_stop_count(trial: &TestDir) -> u64 {
     // `stop FROM TO N` copies a directory, and lets the job stop there before its N-th change. It fails if
     // the job has no such change. The lines that the job has printed are among the files.
     let search = format!(
@@ -209,15 +209,15 @@ fn harmful_stop_count(trial: &Trial) -> u64 {
         done
         echo 0"#
     );
-    trial.run(&search, 0).0.trim().parse().expect("a number")
+    trial.sh(&search, 0).out.trim().parse().expect("a number")
 }
 
 /// Asserts the verdict on one job, and returns whether the job is faulty.
 fn check_job(seed: u64) -> bool {
     let job = generate(seed);
-    let trial = Trial::empty();
-    trial.write("run.sh", &format!("set -e; : ${{STOP=0}}\n{}", job.script.replace('@', STOP)));
-    trial.write("check.sh", &job.check);
+    let trial = TestDir::new();
+    trial.file("run.sh", format!("set -e; : ${{STOP=0}}\n{}", job.script.replace('@', STOP)));
+    trial.file("check.sh", &job.check);
     let stop_count = harmful_stop_count(&trial);
     assert!(
         job.intended_stops.is_none_or(|it| it == stop_count),
@@ -229,12 +229,12 @@ fn check_job(seed: u64) -> bool {
         "beach-crash run --dir d --seed {seed} --cycles 60 --setup '{SETUP}' --check 'sh check.sh' -- sh run.sh"
     );
     if stop_count == 0 {
-        assert_eq!(trial.run(&test, 0).1, "", "seed {seed}");
+        assert_eq!(trial.sh(&test, 0).err, "", "seed {seed}");
         return false;
     }
 
-    let (_, err) = trial.run(&test, 7);
-    trial.run(repeat_command(&err), 7);
+    let err = trial.sh(&test, 7).err;
+    trial.sh(repeat_command(&err), 7);
     true
 }
 

@@ -1,6 +1,7 @@
 //! What the kill test claims about a job.
 
-use super::{Trial, repeat_command, with_growing_wait};
+use super::{repeat_command, with_growing_wait};
+use crate::support::TestDir;
 
 const NO_DUPLICATES: &str =
     "--setup 'echo 0 > done; : > out' --check '! sort out | uniq -d | grep .'";
@@ -18,18 +19,19 @@ fn import(prologue: &str, row_count: u64, after_row: &str) -> String {
 
 #[test]
 fn corruption_after_the_restart_names_the_kill_and_keeps_the_data() {
-    let trial = Trial::empty();
-    let (_, err) = trial.test(&format!("--dir d {NO_DUPLICATES}"), &import("", 3, "echo saved"), 7);
+    let trial = TestDir::new();
+    let (_, err) =
+        trial.kill_test(&format!("--dir d {NO_DUPLICATES}"), &import("", 3, "echo saved"), 7);
 
     assert!(err.contains("the first start, killed at the system call openat (new)"), "{err}");
-    assert_eq!(trial.run("cat d.failed/1/out d.failed/2/out", 0).0, "101\n101\n101\n102\n103\n");
-    trial.run(repeat_command(&err), 7);
+    assert_eq!(trial.sh("cat d.failed/1/out d.failed/2/out", 0).out, "101\n101\n101\n102\n103\n");
+    trial.sh(repeat_command(&err), 7);
 }
 
 #[test]
 fn a_check_that_rejects_two_undisturbed_runs_gets_no_verdict() {
     let options = format!("--dir d {NO_DUPLICATES}");
-    let (_, err) = Trial::empty().test(&options, "echo row >> out; echo saved", 4);
+    let (_, err) = TestDir::new().kill_test(&options, "echo row >> out; echo saved", 4);
     assert!(err.contains("also after 2 runs without a kill"), "{err}");
 }
 
@@ -39,7 +41,7 @@ fn a_dump_that_fails_after_the_restart_is_a_violation() {
     let options =
         r#"--dir d --setup ': > db' --dump '! grep -q kk db && head -n $(wc -l < db) db'"#;
     let script = r"say k $BEACH_SEED; printf k >> db; printf '\t%s\n' $BEACH_SEED >> db; echo ok";
-    let (_, err) = Trial::empty().test(options, script, 7);
+    let (_, err) = TestDir::new().kill_test(options, script, 7);
     assert!(err.contains("the first start, killed") && err.contains("cannot be read"), "{err}");
 }
 
@@ -47,12 +49,12 @@ fn a_dump_that_fails_after_the_restart_is_a_violation() {
 fn a_finished_job_passes_and_a_stale_lock_is_a_violation() {
     let options = format!("--dir d --cycles 6 {NO_DUPLICATES}");
     let cut = "[ $n = 3 ] || truncate -s $((n * 4)) out";
-    let (objects, err) = Trial::empty().test(&options, &import(cut, 3, "echo saved"), 0);
+    let (objects, err) = TestDir::new().kill_test(&options, &import(cut, 3, "echo saved"), 0);
     assert_eq!(err, "");
     assert_eq!(objects.last().expect("a summary")["exited"], true);
 
     let locking = import(&format!("mkdir lock || exit 0; {cut}"), 3, "echo saved");
-    let (_, err) = Trial::empty().test(&options, &format!("{locking}; rmdir lock"), 7);
+    let (_, err) = TestDir::new().kill_test(&options, &format!("{locking}; rmdir lock"), 7);
     assert!(err.contains("without doing its work"), "{err}");
 }
 
@@ -62,13 +64,15 @@ fn a_job_that_outlasts_the_wait_gets_no_verdict_and_both_remedies() {
     let options = "--setup 'echo 0 > total' --check 'test -s total'";
     for tracing in ["", "--no-trace"] {
         let script = "echo 1 > new; mv new total; sleep 600; echo 2 > total";
-        let (_, err) = Trial::empty().test(&format!("{options} {tracing} --wait 0.3"), script, 4);
+        let (_, err) =
+            TestDir::new().kill_test(&format!("{options} {tracing} --wait 0.3"), script, 4);
         assert!(err.contains("raise --wait") && err.contains("add --service"), "{err}");
     }
 
     // The states so far are judged first.
     with_growing_wait(0.5, 7, "the check fails after this kill", |wait| {
-        Trial::empty().attempt(&format!("{options} --wait {wait}"), "echo 1 > total; sleep 600")
+        TestDir::new()
+            .attempt_kill_test(&format!("{options} --wait {wait}"), "echo 1 > total; sleep 600")
     });
 }
 
@@ -77,7 +81,8 @@ fn a_restart_that_keeps_working_beyond_the_wait_gives_no_verdict() {
     let script = "[ ! -e new ] || while :; do echo waiting >> log; sleep 0.05; done
         echo 1 > new; mv new total";
     with_growing_wait(1.0, 4, "the job did not finish", |wait| {
-        Trial::empty().attempt(&format!("--wait {wait} --check '! grep -sv 1 total'"), script)
+        TestDir::new()
+            .attempt_kill_test(&format!("--wait {wait} --check '! grep -sv 1 total'"), script)
     });
 }
 
@@ -87,14 +92,15 @@ fn a_job_that_works_in_batches_is_not_accused_of_giving_up() {
     let script = "for name in $(ls in | head -n 2); do mv in/$name out; done";
     let options =
         "--setup 'mkdir in out; cd in; touch a b c d' --check '[ $(find . -type f | wc -l) = 4 ]'";
-    Trial::empty().test(options, script, 0);
+    TestDir::new().kill_test(options, script, 0);
 }
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_pause_hides_no_later_step_of_a_job() {
     let options = "--dir d --cycles 1 --setup 'echo 0 > report' --check 'test -s report'";
-    let (_, err) = Trial::empty().test(options, ": > log; echo begun; sleep 3; echo 1 > report", 7);
+    let (_, err) =
+        TestDir::new().kill_test(options, ": > log; echo begun; sleep 3; echo 1 > report", 7);
     assert!(err.contains("the first start, killed at the system call write (report)"), "{err}");
 }
 
@@ -102,7 +108,8 @@ fn a_pause_hides_no_later_step_of_a_job() {
 fn pipes_and_temporary_files_add_no_states() {
     let state_count = |prologue: &str| {
         let job = format!("{prologue}; echo 1 > new; {prologue}; mv new total");
-        let (objects, _) = Trial::empty().test("--cycles 1 --check '! grep -sv 1 total'", &job, 0);
+        let (objects, _) =
+            TestDir::new().kill_test("--cycles 1 --check '! grep -sv 1 total'", &job, 0);
         objects.last().expect("a summary")["first_start_states"].as_u64()
     };
     assert_eq!(
@@ -119,16 +126,16 @@ fn a_job_that_finishes_in_a_late_cycle_gets_its_verdict() {
     let options = format!("--dir d --kill-at 2:openat:2 --setup 'echo 0 > done' --check '{check}'");
     let script = import("", 10, "echo saved") + "; : > finished";
 
-    let trial = Trial::empty();
-    let (_, err) = trial.test(&options, &script, 7);
+    let trial = TestDir::new();
+    let (_, err) = trial.kill_test(&options, &script, 7);
     assert!(err.contains("then the next start") && err.contains("earlier starts"), "{err}");
-    trial.run(repeat_command(&err), 7);
+    trial.sh(repeat_command(&err), 7);
 }
 
 #[test]
 fn the_control_has_as_many_runs_as_the_failed_history() {
     let options = "--dir d --setup ': > log' --check '[ $(wc -l < log) -lt 4 ]'";
-    let (_, err) = Trial::empty().test(
+    let (_, err) = TestDir::new().kill_test(
         &format!("{options} --kill-at 0:write:1,1:any:1"),
         "echo run >> log",
         4,

@@ -1,6 +1,7 @@
 //! A test runs in a directory that it owns, and leaves the user's files as they were.
 
-use super::{FINITE, HAS_ROW, SAFE_APPEND, TESTS, Trial};
+use super::{FINITE, HAS_ROW, SAFE_APPEND, TESTS};
+use crate::support::TestDir;
 use crate::support::skips::{Need, has};
 
 /// Lists everything about the entries of the directory `mine`.
@@ -23,47 +24,47 @@ fn each_way_to_change_an_outside_file_is_stopped_before_it_happens() {
         "ln -s $m link; echo x >> link/file",
         "mv $m/sub $TMPDIR",
     ];
-    let trial = Trial::empty();
-    trial.run("mkdir -p mine/sub; echo precious > mine/file; touch -d 2020-01-01 mine/file", 0);
-    let before = trial.run(LIST, 0);
+    let trial = TestDir::new();
+    trial.sh("mkdir -p mine/sub; echo precious > mine/file; touch -d 2020-01-01 mine/file", 0);
+    let before = trial.sh(LIST, 0);
     for (index, change) in changes.iter().enumerate() {
-        trial.script(&format!("m=$BEACH_START_DIR/mine; {SAFE_APPEND}; {change}"));
+        trial.write_script(&format!("m=$BEACH_START_DIR/mine; {SAFE_APPEND}; {change}"));
         let test = TESTS[index % TESTS.len()];
-        let (_, err) = trial.run(&format!("beach-crash {test} --dir d {HAS_ROW} -- sh w.sh"), 4);
+        let err = trial.sh(&format!("beach-crash {test} --dir d {HAS_ROW} -- sh w.sh"), 4).err;
         assert!(
             err.contains("stopped before it changed") && err.contains("/mine/"),
             "{change}: {err}"
         );
-        assert_eq!(trial.run(LIST, 0), before, "{change}");
+        assert_eq!(trial.sh(LIST, 0), before, "{change}");
     }
 }
 
 #[test]
 fn the_printed_option_lets_the_program_change_an_outside_file() {
     for test in TESTS {
-        let trial = Trial::empty();
-        trial.write("my notes", "old\n");
-        trial.script(&format!("echo new >> \"$BEACH_START_DIR/my notes\"; {SAFE_APPEND}"));
+        let trial = TestDir::new();
+        trial.file("my notes", "old\n");
+        trial.write_script(&format!("echo new >> \"$BEACH_START_DIR/my notes\"; {SAFE_APPEND}"));
         let test = format!("beach-crash {test} {HAS_ROW}");
-        let (_, err) = trial.run(&format!("{test} -- sh w.sh"), 4);
+        let err = trial.sh(&format!("{test} -- sh w.sh"), 4).err;
         let (_, option) = err.trim().rsplit_once("add ").expect("advice");
-        trial.run(&format!("{test} {option} -- sh w.sh && grep -q new 'my notes'"), 0);
+        trial.sh(&format!("{test} {option} -- sh w.sh && grep -q new 'my notes'"), 0);
     }
 }
 
 #[test]
 fn a_hard_link_of_the_setup_carries_no_write_to_its_original() {
     for test in &TESTS[..2] {
-        let trial = Trial::empty();
-        trial.write("original", "row\n");
-        trial.script(SAFE_APPEND);
-        trial.run(
+        let trial = TestDir::new();
+        trial.file("original", "row\n");
+        trial.write_script(SAFE_APPEND);
+        trial.sh(
             &format!(
                 "beach-crash {test} --dir d --setup 'ln ../original log' {HAS_ROW} -- sh w.sh"
             ),
             0,
         );
-        assert_eq!(trial.run("cat original", 0).0, "row\n");
+        assert_eq!(trial.sh("cat original", 0).out, "row\n");
     }
 }
 
@@ -71,34 +72,34 @@ fn a_hard_link_of_the_setup_carries_no_write_to_its_original() {
 #[test]
 fn a_server_cannot_change_an_outside_file_before_the_first_run() {
     for test in &TESTS[..2] {
-        let trial = Trial::empty();
-        trial.write("data", "precious\n");
+        let trial = TestDir::new();
+        trial.file("data", "precious\n");
         let server = "--server ': > ../data; : > up; exec sleep 600' --ready 'rm up'";
-        trial.run(&format!("beach-crash {test} --dir d {server} --check true -- true"), 4);
-        assert_eq!(trial.run("cat data", 0).0, "precious\n");
+        trial.sh(&format!("beach-crash {test} --dir d {server} --check true -- true"), 4);
+        assert_eq!(trial.sh("cat data", 0).out, "precious\n");
     }
 }
 
 #[test]
 fn data_in_a_new_outside_file_gives_no_verdict_but_a_temporary_file_does_not() {
     for test in TESTS {
-        let trial = Trial::empty();
+        let trial = TestDir::new();
         let line = format!("beach-crash {test} --dir d {HAS_ROW} -- sh w.sh");
         for publish in [
             "echo record > ../records",
             "mkdir $TMPDIR/new; echo record > $TMPDIR/new/part; mv $TMPDIR/new ../records",
         ] {
-            trial.script(&format!("{publish}; {SAFE_APPEND}"));
-            let (_, err) = trial.run(&line, 4);
+            trial.write_script(&format!("{publish}; {SAFE_APPEND}"));
+            let err = trial.sh(&line, 4).err;
             assert!(err.contains("keeps data in") && err.contains("has left these"), "{err}");
-            trial.run("grep -rq record records && rm -r records", 0);
+            trial.sh("grep -rq record records && rm -r records", 0);
         }
 
         let temporary = "echo 1 > ../t && rm ../t && : > ../lock && echo 1 > $TMPDIR/t";
-        trial.script(&format!("{temporary} || exit 1; {SAFE_APPEND}"));
-        let (out, _) = trial.run(&line, 0);
+        trial.write_script(&format!("{temporary} || exit 1; {SAFE_APPEND}"));
+        let out = trial.sh(&line, 0).out;
         assert!(out.contains("has left these files") && out.contains("/lock"), "{out}");
-        assert_eq!(trial.run("rm -f t; ls -A . $TMPDIR | grep -v :", 0).0, "d\nlock\nw.sh\n\n");
+        assert_eq!(trial.sh("rm -f t; ls -A . $TMPDIR | grep -v :", 0).out, "d\nlock\nw.sh\n\n");
     }
 }
 
@@ -106,12 +107,12 @@ fn data_in_a_new_outside_file_gives_no_verdict_but_a_temporary_file_does_not() {
 #[test]
 fn a_new_outside_file_is_never_removed() {
     for test in TESTS {
-        let trial = Trial::empty();
-        trial.script(&format!("[ -e ../shared ] || : > ../shared; {SAFE_APPEND}"));
+        let trial = TestDir::new();
+        trial.write_script(&format!("[ -e ../shared ] || : > ../shared; {SAFE_APPEND}"));
         let check = "--check '[ ! -e ../shared ] || echo paid > ../shared; ! grep -s garbled log'";
         let line = format!("beach-crash {test} --json --dir d {check} -- sh w.sh");
-        assert!(trial.run(&line, 0).0.contains(r#"/shared"]"#), "{test}");
-        assert_eq!(trial.run("cat shared", 0).0, "paid\n");
+        assert!(trial.sh(&line, 0).out.contains(r#"/shared"]"#), "{test}");
+        assert_eq!(trial.sh("cat shared", 0).out, "paid\n");
     }
 }
 
@@ -119,16 +120,16 @@ fn a_new_outside_file_is_never_removed() {
 fn a_move_into_the_directory_is_a_copy_on_every_machine() {
     let options = "--setup 'echo 0 > total' --check 'test -s total'";
     let save = "echo 1 > $new && sync $new && mv $new total && sync .";
-    let trial = Trial::empty();
+    let trial = TestDir::new();
     for test in &TESTS[..3] {
-        trial.script(&format!("new=$(mktemp) && {save}"));
-        let (out, _) = trial.run(&format!("beach-crash {test} {options} -- sh w.sh"), 7);
+        trial.write_script(&format!("new=$(mktemp) && {save}"));
+        let out = trial.sh(&format!("beach-crash {test} {options} -- sh w.sh"), 7).out;
         assert!(out.contains("failed with EXDEV"), "{test}: {out}");
 
         for (name, ignored) in [("$(mktemp -p .)", ""), ("a.part", "--ignore '*.part'")] {
-            trial.script(&format!("new={name} && {save} && echo 1 >> log"));
-            let (out, _) =
-                trial.run(&format!("beach-crash {test} {ignored} {options} -- sh w.sh"), 0);
+            trial.write_script(&format!("new={name} && {save} && echo 1 >> log"));
+            let out =
+                trial.sh(&format!("beach-crash {test} {ignored} {options} -- sh w.sh"), 0).out;
             assert!(!out.contains("EXDEV"), "{test}: {out}");
         }
     }
@@ -137,24 +138,25 @@ fn a_move_into_the_directory_is_a_copy_on_every_machine() {
 /// A write through the new name would change the user's file.
 #[test]
 fn a_link_to_an_outside_file_fails_and_a_link_to_a_symbolic_link_works() {
-    let trial = Trial::empty();
-    trial.write("mine", "precious\n");
+    let trial = TestDir::new();
+    trial.file("mine", "precious\n");
     let test = format!("beach-crash run --cycles 0 --dir d {HAS_ROW} -- sh w.sh");
     for link in ["link", "$TMPDIR/link"] {
-        trial.script(&format!("ln ../mine {link} && echo x >> {link}"));
-        let (_, err) = trial.run(&test, 4);
+        trial.write_script(&format!("ln ../mine {link} && echo x >> {link}"));
+        let err = trial.sh(&test, 4).err;
         assert!(err.contains("/mine failed with EXDEV"), "{err}");
-        assert_eq!(trial.run("cat mine", 0).0, "precious\n");
+        assert_eq!(trial.sh("cat mine", 0).out, "precious\n");
     }
 
-    trial.script(&format!("rm -f a b; ln -s ../mine a && ln -P a b || exit 1; {SAFE_APPEND}"));
-    trial.run(&test, 0);
+    trial
+        .write_script(&format!("rm -f a b; ln -s ../mine a && ln -P a b || exit 1; {SAFE_APPEND}"));
+    trial.sh(&test, 0);
 }
 
 #[test]
 fn caches_shared_memory_and_calls_that_must_fail_need_no_option() {
-    let trial = Trial::empty();
-    trial.run("mkdir -p home/.cache home/.cargo work/logs; cd home; echo 0 | tee .cache/a .cargo/.global-cache ../work/logs/old", 0);
+    let trial = TestDir::new();
+    trial.sh("mkdir -p home/.cache home/.cargo work/logs; cd home; echo 0 | tee .cache/a .cargo/.global-cache ../work/logs/old", 0);
     let test = format!(
         "unset XDG_CACHE_HOME CARGO_HOME; export HOME=$PWD/home SHARED=/dev/shm/beach-${{PWD##*/}}
         trap 'rm -f $SHARED' EXIT; echo 0 > $SHARED
@@ -167,34 +169,34 @@ fn caches_shared_memory_and_calls_that_must_fail_need_no_option() {
         ("! rmdir ../logs && ! unlink ../logs && ! rmdir ../logs/old", 0),
         ("echo 1 > ~/.cargo/config.toml", 4),
     ] {
-        trial.script(&format!("{{ {change}; }} || exit 1; {SAFE_APPEND}"));
-        trial.run(&test, status);
+        trial.write_script(&format!("{{ {change}; }} || exit 1; {SAFE_APPEND}"));
+        trial.sh(&test, status);
     }
 
     // The files of a project that lies in the cache directory stay guarded.
-    trial.script(&format!("echo 1 > ../logs/old; {SAFE_APPEND}"));
-    trial.run(&test.replace("cd work;", "export XDG_CACHE_HOME=$PWD; cd work;"), 4);
+    trial.write_script(&format!("echo 1 > ../logs/old; {SAFE_APPEND}"));
+    trial.sh(&test.replace("cd work;", "export XDG_CACHE_HOME=$PWD; cd work;"), 4);
 }
 
 #[test]
 fn an_existing_store_is_copied_and_an_inherited_one_is_never_used() {
-    let trial = Trial::empty();
-    trial.run("beach -q --db shop put a paid", 0);
-    let list = || trial.run("cksum shop/*", 0).0;
+    let trial = TestDir::new();
+    trial.sh("beach -q --db shop put a paid", 0);
+    let list = || trial.sh("cksum shop/*", 0).out;
     let before = list();
 
     // The program succeeds only in a store that has the user's key, or in none.
     let put = "say a $BEACH_SEED; beach -q put a $BEACH_SEED && echo ok";
-    trial.script(&format!(
+    trial.write_script(&format!(
         "[ \"$(stat -c %a $BEACH_DB)\" = 700 ] && beach get a >&2 && {{ {put}; }}"
     ));
-    trial.run("beach-crash run --cycles 1 --kill-at 1:any:1 --db $PWD/shop -- sh -c '. $BEACH_START_DIR/w.sh; echo end'", 0);
-    trial.run("beach-crash power --db shop -- sh w.sh", 0);
+    trial.sh("beach-crash run --cycles 1 --kill-at 1:any:1 --db $PWD/shop -- sh -c '. $BEACH_START_DIR/w.sh; echo end'", 0);
+    trial.sh("beach-crash power --db shop -- sh w.sh", 0);
 
-    trial.script(&format!("{put}; echo end"));
+    trial.write_script(&format!("{put}; echo end"));
     for criterion in ["", "--dump 'beach dump'"] {
         let test = format!("beach-crash run --cycles 1 --kill-at 1:any:1 {criterion} -- sh w.sh");
-        trial.run(&format!("BEACH_DB=$PWD/shop {test}"), 0);
+        trial.sh(&format!("BEACH_DB=$PWD/shop {test}"), 0);
     }
     assert_eq!(list(), before);
 }
@@ -202,31 +204,33 @@ fn an_existing_store_is_copied_and_an_inherited_one_is_never_used() {
 #[test]
 fn without_a_directory_the_results_of_a_failure_stay_in_a_private_one() {
     for test in ["run --seed 1", "run --no-trace --kill-at 1:0us", "power"] {
-        let trial = Trial::empty();
-        trial.write("todo", "mine\n");
-        trial.script(": > todo; echo emptied; sleep 0.2; echo 1 > todo");
+        let trial = TestDir::new();
+        trial.file("todo", "mine\n");
+        trial.write_script(": > todo; echo emptied; sleep 0.2; echo 1 > todo");
         let check = "--setup 'echo 0 > todo' --check 'test -s todo'";
         let options = if test.contains("no-trace") {
             "-- sh -c ': > todo; echo emptied; sleep 600'"
         } else {
             "-- sh w.sh"
         };
-        trial.run(&format!("umask 022; beach-crash {test} {check} {options}"), 7);
+        trial.sh(&format!("umask 022; beach-crash {test} {check} {options}"), 7);
 
-        let modes =
-            trial.run("cat todo; cd $TMPDIR; stat -c %a * */work.failed */work.failed/*.json", 0).0;
+        let modes = trial
+            .sh("cat todo; cd $TMPDIR; stat -c %a * */work.failed */work.failed/*.json", 0)
+            .out;
         assert_eq!(modes, "mine\n700\n700\n600\n", "{test}");
     }
 }
 
 #[test]
 fn a_missing_parent_of_the_directory_is_not_created() {
-    let trial = Trial::empty();
+    let trial = TestDir::new();
     for test in
         ["run --dir absent/d", "bank --dir absent/d", "power --dir absent/d --check true -- true"]
     {
-        let (_, err) = trial
-            .run(&format!("beach-crash {test}; status=$?; test ! -e absent && exit $status"), 5);
+        let err = trial
+            .sh(&format!("beach-crash {test}; status=$?; test ! -e absent && exit $status"), 5)
+            .err;
         assert!(err.contains("there is no directory"), "{err}");
     }
 }
@@ -237,11 +241,11 @@ fn a_restore_keeps_links_holes_times_and_permissions() {
     let setup = "echo 1 > a; ln a b; ln -s a c; truncate -s 1G hole; mkfifo pipe; mkdir -p sub/deep
         touch -d 2020-01-01 a; chmod 0 sub/deep; chmod 500 sub";
     let describe = "stat -c '%n %F %a %h %s %b %Y' a b c hole pipe sub sub/deep";
-    let trial = Trial::empty();
-    trial.write("setup.sh", &format!("{setup}; {describe} > expected"));
+    let trial = TestDir::new();
+    trial.file("setup.sh", format!("{setup}; {describe} > expected"));
     let script = format!("{describe} | diff expected - >&2 || exit 1; {SAFE_APPEND}");
-    trial.test(&format!("--cycles 2 --setup 'sh setup.sh' {HAS_ROW}"), &script, 0);
-    assert_eq!(trial.run("ls -A $TMPDIR", 0).0, "");
+    trial.kill_test(&format!("--cycles 2 --setup 'sh setup.sh' {HAS_ROW}"), &script, 0);
+    assert_eq!(trial.sh("ls -A $TMPDIR", 0).out, "");
 }
 
 #[test]
@@ -250,21 +254,21 @@ fn the_cache_of_a_python_module_that_was_just_edited_costs_no_verdict() {
     if !has(Need::Python, "python3 -c 'import os'") {
         return;
     }
-    let trial = Trial::empty();
-    trial.write("app.py", "import saving\nsaving.save()");
+    let trial = TestDir::new();
+    trial.file("app.py", "import saving\nsaving.save()");
     let module = "import os\ndef save():\n log = os.open('log', os.O_WRONLY | os.O_APPEND)
  os.write(log, b'row\\n'); os.fsync(log); print('saved')\n";
-    trial.write("saving.py", module);
-    trial.run(
+    trial.file("saving.py", module);
+    trial.sh(
         "unset PYTHONDONTWRITEBYTECODE; python3 -c 'import saving'; echo '# edited' >> saving.py",
         0,
     );
 
-    let python = trial.run("python3 -c 'import sys; print(sys.executable)'", 0).0;
+    let python = trial.sh("python3 -c 'import sys; print(sys.executable)'", 0).out;
     for test in TESTS {
         let test =
             format!("beach-crash {test} --setup ': > log' {HAS_ROW} -- {} app.py", python.trim());
-        trial.run(&format!("unset PYTHONDONTWRITEBYTECODE; {test}"), 0);
+        trial.sh(&format!("unset PYTHONDONTWRITEBYTECODE; {test}"), 0);
     }
 }
 
@@ -274,7 +278,7 @@ fn data_that_a_restore_does_not_undo_gives_no_verdict() {
     let options = "--dir d --cycles 2 --ignore memory --dump 'touch ../memory; cat ../memory'";
     for work in ["", "echo up >> log;"] {
         let script = format!("{work} {}", FINITE.replace(">> db", ">> ../memory"));
-        let (_, err) = Trial::empty().test(options, &script, 4);
+        let (_, err) = TestDir::new().kill_test(options, &script, 4);
         assert!(err.contains("lies elsewhere") && err.contains("--server"), "{err}");
     }
 }

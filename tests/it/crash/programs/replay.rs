@@ -1,6 +1,7 @@
 //! A failure of each test is a file that repeats it.
 
-use super::{TESTS, Trial, repeat_command};
+use super::{TESTS, repeat_command};
+use crate::support::TestDir;
 
 /// The check names its reason in the middle of a hundred lines.
 const CHECK: &str =
@@ -14,15 +15,15 @@ const PROGRAM: &str = r#"test -p control || exit 1
 #[test]
 fn a_replay_has_the_tests_path_in_any_directory_and_needs_its_variables() {
     for test in TESTS {
-        let trial = Trial::empty();
-        trial.run("mkdir 'my work' bin; ln -s \"$(command -v beach-crash)\" bin", 0);
-        trial.write("my work/check.sh", CHECK);
-        trial.write("my work/app.sh", PROGRAM);
+        let trial = TestDir::new();
+        trial.sh("mkdir 'my work' bin; ln -s \"$(command -v beach-crash)\" bin", 0);
+        trial.file("my work/check.sh", CHECK);
+        trial.file("my work/app.sh", PROGRAM);
         let setup = r#"seq 10 > total; echo "$PWD/total" > place; mkfifo control"#;
         let line = format!(
             "cd 'my work'; MODE=fast TOKEN=secret-5831 ../bin/beach-crash {test} --json --dir d --setup '{setup}' --check 'sh check.sh' -- sh app.sh"
         );
-        let (out, _) = trial.run(&line, 7);
+        let out = trial.sh(&line, 7).out;
         let objects =
             out.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("JSON"));
         let again = objects
@@ -30,18 +31,18 @@ fn a_replay_has_the_tests_path_in_any_directory_and_needs_its_variables() {
             .next()
             .expect("a command");
 
-        trial.run("grep -qx reason 'my work'/d.failed/*.output", 0);
-        trial.run("! grep -r secret-5831 'my work'/d.failed", 0);
+        trial.sh("grep -qx reason 'my work'/d.failed/*.output", 0);
+        trial.sh("! grep -r secret-5831 'my work'/d.failed", 0);
         for _ in 0..2 {
-            let (_, err) = trial.run(&format!("cd /; MODE=fast {again}"), 7);
+            let err = trial.sh(&format!("cd /; MODE=fast {again}"), 7).err;
             assert!(err.contains("are not set: TOKEN\n"), "{err}");
         }
 
         // Without its variable, the faulty program passes.
-        let (_, err) = trial.run(&again, 4);
+        let err = trial.sh(&again, 4).err;
         assert!(err.contains("no verdict") && err.contains("MODE, TOKEN"), "{err}");
-        trial.run("sed -i s/fast/never/ 'my work/app.sh'", 0);
-        trial.run(&format!("MODE=fast TOKEN=other {again}"), 0);
+        trial.sh("sed -i s/fast/never/ 'my work/app.sh'", 0);
+        trial.sh(&format!("MODE=fast TOKEN=other {again}"), 0);
     }
 }
 
@@ -49,24 +50,24 @@ fn a_replay_has_the_tests_path_in_any_directory_and_needs_its_variables() {
 #[test]
 fn a_replay_runs_the_scripts_of_the_checkout_that_it_is_in() {
     for (options, script) in [("--dir d", "w.sh"), ("--dir d", "$PWD/w.sh"), ("", "w.sh")] {
-        let trial = Trial::empty();
-        trial.run("mkdir first; echo 'echo 1 > a' > first/w.sh", 0);
+        let trial = TestDir::new();
+        trial.sh("mkdir first; echo 'echo 1 > a' > first/w.sh", 0);
         let test = format!(
             "beach-crash run {options} --setup 'echo 0 > a' --check 'test -s a' -- sh {script}"
         );
-        let (_, err) = trial.run(&format!("cd first; {test}"), 7);
+        let err = trial.sh(&format!("cd first; {test}"), 7).err;
         let printed = repeat_command(&err);
-        trial.run(printed, 7);
-        trial.run("cp -R first second; echo 'echo 1 > new; mv new a' > first/w.sh", 0);
+        trial.sh(printed, 7);
+        trial.sh("cp -R first second; echo 'echo 1 > new; mv new a' > first/w.sh", 0);
 
         let copied =
             if options.is_empty() { printed } else { "beach-crash replay d.failed/*.json" };
-        trial.run(&format!("cd second; {copied}"), 7);
-        trial.run(printed, 0);
-        trial.run(&format!("rm -r first; cd second; {copied}"), 7);
+        trial.sh(&format!("cd second; {copied}"), 7);
+        trial.sh(printed, 0);
+        trial.sh(&format!("rm -r first; cd second; {copied}"), 7);
         if !options.is_empty() {
-            trial.run("beach-crash replay second/d.failed/*.json", 7);
-            trial.run(&format!("cd second; {test}"), 7);
+            trial.sh("beach-crash replay second/d.failed/*.json", 7);
+            trial.sh(&format!("cd second; {test}"), 7);
         }
     }
 }
@@ -74,46 +75,46 @@ fn a_replay_runs_the_scripts_of_the_checkout_that_it_is_in() {
 /// After the edit, the saved kill is harmless, but the program has a new fault.
 #[test]
 fn a_replay_passes_only_if_the_whole_test_passes() {
-    let trial = Trial::empty();
+    let trial = TestDir::new();
     let (_, err) =
-        trial.test("--setup 'echo 0 > a' --check 'test -s a' --cycles 2", "echo 1 > a", 7);
-    trial.script("echo 1 > new; mv new a; echo 2 > a");
-    let (out, _) = trial.run(repeat_command(&err), 7);
+        trial.kill_test("--setup 'echo 0 > a' --check 'test -s a' --cycles 2", "echo 1 > a", 7);
+    trial.write_script("echo 1 > new; mv new a; echo 2 > a");
+    let out = trial.sh(repeat_command(&err), 7).out;
     assert!(out.contains("the whole test is repeated"), "{out}");
 }
 
 #[test]
 fn a_replay_refuses_once_a_later_test_has_replaced_its_data() {
-    let trial = Trial::empty();
+    let trial = TestDir::new();
     let options = "--dir d --setup 'echo 0 > a' --check 'test -s a'";
-    let (_, err) = trial.test(options, "echo 1 > a", 7);
-    trial.run(repeat_command(&err), 7);
+    let (_, err) = trial.kill_test(options, "echo 1 > a", 7);
+    trial.sh(repeat_command(&err), 7);
 
-    trial.run(&format!("beach-crash power {options} -- sh w.sh"), 7);
-    let (_, err) = trial.run(repeat_command(&err), 2);
+    trial.sh(&format!("beach-crash power {options} -- sh w.sh"), 7);
+    let err = trial.sh(repeat_command(&err), 2).err;
     assert!(err.contains("replaces the results of the previous test"), "{err}");
 }
 
 /// The program makes no further call, so only a timed kill can repeat the failure.
 #[test]
 fn a_timed_kill_is_saved_with_its_delay_and_its_next_call() {
-    let trial = Trial::empty();
+    let trial = TestDir::new();
     let (_, err) =
-        trial.test("--dir d --dump true --kill-at 1:0us", "say a 1; echo ok; sleep 600", 7);
-    let saved = trial.run("tr -d ' \\n' < $(ls d.failed/*.json)", 0).0;
+        trial.kill_test("--dir d --dump true --kill-at 1:0us", "say a 1; echo ok; sleep 600", 7);
+    let saved = trial.sh("tr -d ' \\n' < $(ls d.failed/*.json)", 0).out;
     assert!(saved.contains(r#""points":["1:0us","1:any:1"]"#), "{saved}");
-    assert!(trial.run("cat d.failed/2.printed", 0).0.ends_with("\"value\":\"1\"}\nok\n"));
+    assert!(trial.sh("cat d.failed/2.printed", 0).out.ends_with("\"value\":\"1\"}\nok\n"));
 
-    let (out, _) = trial.run(repeat_command(&err), 7);
+    let out = trial.sh(repeat_command(&err), 7).out;
     assert!(!out.contains("the whole test"), "{out}");
 }
 
 #[test]
 fn words_that_are_not_unicode_survive_a_replay() {
-    let trial = Trial::empty();
-    trial.script(r#"[ "$NAME" != "$(printf '\377')" ] || [ "$1" != "$NAME" ] || echo 1 > a"#);
+    let trial = TestDir::new();
+    trial.write_script(r#"[ "$NAME" != "$(printf '\377')" ] || [ "$1" != "$NAME" ] || echo 1 > a"#);
     let line = r#"export NAME="$(printf '\377')"
         beach-crash run --setup 'echo 0 > a' --check 'test -s a' -- sh w.sh "$NAME""#;
-    let (_, err) = trial.run(line, 7);
-    trial.run(&format!(r#"NAME="$(printf '\377')" {}"#, repeat_command(&err)), 7);
+    let err = trial.sh(line, 7).err;
+    trial.sh(&format!(r#"NAME="$(printf '\377')" {}"#, repeat_command(&err)), 7);
 }

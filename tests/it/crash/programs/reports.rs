@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use super::{TESTS, Trial, repeat_command};
-use crate::support::by_tier;
+use super::{TESTS, repeat_command};
+use crate::support::{TestDir, by_tier};
 
 /// The check requires each printed line in the file `todo`.
 const HAS_EVERY_LINE: &str = r#"--setup 'touch todo' --check '
@@ -21,7 +21,7 @@ const LOSERS: [&str; 3] = [
 #[test]
 fn the_printed_command_fails_again_if_a_kill_has_lost_earlier_lines() {
     for seed in 0..by_tier(2, 24) {
-        let trial = Trial::empty();
+        let trial = TestDir::new();
         let save = LOSERS[seed as usize % LOSERS.len()];
         // The bug needs the items of an earlier start, so the kills of the first start cannot find it.
         let add = format!(
@@ -30,7 +30,7 @@ fn the_printed_command_fails_again_if_a_kill_has_lost_earlier_lines() {
         );
         let is_service = seed % 2 == 1;
         let work = if is_service { format!("while n=$((n + 1)); do {add}; done") } else { add };
-        trial.script(&format!("earlier=$(cat todo); {work}"));
+        trial.write_script(&format!("earlier=$(cat todo); {work}"));
 
         // The first point lets a start acknowledge an item. The others try each call of the next save.
         let mut failure = None;
@@ -46,7 +46,7 @@ fn the_printed_command_fails_again_if_a_kill_has_lost_earlier_lines() {
             }
         }
         let err = failure.unwrap_or_else(|| panic!("seed {seed}: no kill has lost an item"));
-        trial.run(repeat_command(&err), 7);
+        trial.sh(repeat_command(&err), 7);
     }
 }
 
@@ -54,22 +54,22 @@ fn the_printed_command_fails_again_if_a_kill_has_lost_earlier_lines() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn the_kept_states_and_the_printed_command_have_the_lines_of_the_earlier_cycles() {
     for (index, save) in LOSERS.iter().enumerate() {
-        let trial = Trial::empty();
-        trial.script(&format!("old=$(cat todo); item=$BEACH_SEED; {save}; echo $item"));
+        let trial = TestDir::new();
+        trial.write_script(&format!("old=$(cat todo); item=$BEACH_SEED; {save}; echo $item"));
         let options =
             HAS_EVERY_LINE.replace("touch todo", r#"echo 0 | tee todo > "$BEACH_PRINTED""#);
         let test =
             format!("beach-crash run --dir d --seed {index} --cycles 200 {options} -- sh w.sh");
-        let (_, err) = trial.run(&test, 7);
+        let err = trial.sh(&test, 7).err;
 
         let lines = fs::read_to_string(trial.path("d.failed/1.printed")).expect("the lines");
         let later_lines = fs::read_to_string(trial.path("d.failed/2.printed")).expect("the lines");
         assert!(!lines.is_empty() && later_lines.starts_with(&lines), "{lines:?}, {later_lines:?}");
-        trial.run(repeat_command(&err), 7);
+        trial.sh(repeat_command(&err), 7);
 
         // The same command passes once the program is repaired.
-        trial.script("echo $BEACH_SEED >> todo; sync todo; sync; echo $BEACH_SEED");
-        trial.run(repeat_command(&err), 0);
+        trial.write_script("echo $BEACH_SEED >> todo; sync todo; sync; echo $BEACH_SEED");
+        trial.sh(repeat_command(&err), 0);
     }
 }
 
@@ -82,12 +82,14 @@ const HAS_DATA: &str = "--check '! grep -q saved $BEACH_PRINTED || test -s data'
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_simulated_test_says_once_why_it_waits_and_still_gives_its_verdict() {
     for test in &TESTS[1..] {
-        let trial = Trial::empty();
-        trial.script(&format!("until grep -q 'has exited' ../errors; do sleep 0.01; done\n{SAFE}"));
+        let trial = TestDir::new();
+        trial.write_script(&format!(
+            "until grep -q 'has exited' ../errors; do sleep 0.01; done\n{SAFE}"
+        ));
         let line = format!(
             "beach-crash {test} --duration 5 --dir d {HAS_DATA} -- sh w.sh 2> errors; cat errors"
         );
-        let (out, _) = trial.run(&line, 0);
+        let out = trial.sh(&line, 0).out;
         assert_eq!(out.matches("checks states only after it has exited").count(), 1, "{out}");
         assert!(!out.contains("the program was killed"), "{out}");
     }
@@ -96,55 +98,55 @@ fn a_simulated_test_says_once_why_it_waits_and_still_gives_its_verdict() {
 #[test]
 fn the_advice_about_a_path_works_as_it_is_printed() {
     for test in &TESTS[..2] {
-        let trial = Trial::empty();
-        trial.write("app", SAFE);
+        let trial = TestDir::new();
+        trial.file("app", SAFE);
         let test = format!("chmod +x app; beach-crash {test} --dir d {HAS_DATA} --");
-        trial.run(&format!("{test} timeout -s KILL 60 stdbuf -oL ./app"), 0);
+        trial.sh(&format!("{test} timeout -s KILL 60 stdbuf -oL ./app"), 0);
 
         for (before, after) in [("nice ", ""), ("sh -c 'timeout 60 ", "'")] {
-            let (_, err) = trial.run(&format!("{test} {before}./app{after}"), 4);
+            let err = trial.sh(&format!("{test} {before}./app{after}"), 4).err;
             let (_, path) =
                 err.trim().split_once("from the current directory, write ").expect("advice");
-            trial.run(&format!("{test} {before}{path}{after}"), 0);
+            trial.sh(&format!("{test} {before}{path}{after}"), 0);
         }
-        let (_, err) = trial.run(&format!("{test} false"), 4);
+        let err = trial.sh(&format!("{test} false"), 4).err;
         assert!(err.contains("the program runs in the test's directory"), "{err}");
     }
 }
 
 #[test]
 fn an_error_mentions_standard_input_only_if_some_was_redirected() {
-    let trial = Trial::empty();
-    trial.write("FILE", SAFE);
+    let trial = TestDir::new();
+    trial.file("FILE", SAFE);
     for test in TESTS {
         let test = format!("beach-crash {test} --dir d {HAS_DATA}");
-        let (_, err) = trial.run(&format!("{test} -- sh < /dev/null"), 4);
+        let err = trial.sh(&format!("{test} -- sh < /dev/null"), 4).err;
         assert!(!err.contains("standard input"), "{err}");
 
-        let (_, err) = trial.run(&format!("{test} -- sh < FILE"), 4);
+        let err = trial.sh(&format!("{test} -- sh < FILE"), 4).err;
         let (_, advice) =
             err.split_once("gets no standard input; to give it a file, write: ").expect("advice");
-        trial.run(&format!("{test} {}", advice.replace("PROGRAM", "sh")), 0);
+        trial.sh(&format!("{test} {}", advice.replace("PROGRAM", "sh")), 0);
     }
 }
 
 #[test]
 fn the_refusal_of_a_store_with_a_check_names_the_variable() {
     for options in ["run --db s --check true", "power --dir d --check true --db s"] {
-        let (_, err) = Trial::empty().run(&format!("beach-crash {options} -- true"), 2);
+        let err = TestDir::new().sh(&format!("beach-crash {options} -- true"), 2).err;
         assert!(err.contains("a new store in BEACH_DB"), "{err}");
     }
 }
 
 #[test]
 fn every_report_quotes_the_error_that_comes_before_a_long_stack_trace() {
-    let trial = Trial::empty();
-    trial.write("check.sh", "test -s data && exit; { echo 'SyntaxError: cut'; seq -f '    at frame %g' 900; } >&2; exit 1");
+    let trial = TestDir::new();
+    trial.file("check.sh", "test -s data && exit; { echo 'SyntaxError: cut'; seq -f '    at frame %g' 900; } >&2; exit 1");
     for test in ["run", "power"] {
         let line = format!(
             "beach-crash {test} --dir d --setup 'echo 0 > data' --check 'sh check.sh' -- sh -c 'echo 1 > data' 2>&1"
         );
-        let (out, _) = trial.run(&line, 7);
+        let out = trial.sh(&line, 7).out;
         assert!(
             out.contains("SyntaxError: cut")
                 && out.contains("at frame 900")

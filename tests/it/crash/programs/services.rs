@@ -1,12 +1,13 @@
 //! What the kill test claims about a program that never exits.
 
-use super::{HAS_ROW, Trial, with_growing_wait};
+use super::{HAS_ROW, with_growing_wait};
+use crate::support::TestDir;
 
 /// Tests a service with `--wait` as short as the machine allows, and returns the standard output.
 #[track_caller]
 fn test_service(options: &str, script: &str, status: i32, text: &str) -> String {
     with_growing_wait(1.0, status, text, |wait| {
-        Trial::empty().attempt(&format!("--service --wait {wait} {options}"), script)
+        TestDir::new().attempt_kill_test(&format!("--service --wait {wait} {options}"), script)
     })
 }
 
@@ -17,7 +18,7 @@ fn a_busy_service_passes_with_and_without_tracing() {
     let script = "while echo row >> log; do echo saved; done";
     for tracing in ["", "--no-trace"] {
         let options = format!("--service --wait 600 --cycles 6 {tracing} {HAS_ROW}");
-        let (objects, _) = Trial::empty().test(&options, script, 0);
+        let (objects, _) = TestDir::new().kill_test(&options, script, 0);
         let summary = objects.last().expect("a summary");
         assert!(
             summary["tested_as_service"] == true && summary["kills"].as_u64() >= Some(2),
@@ -75,6 +76,6 @@ fn a_service_that_exits_because_of_a_stale_lock_is_a_violation() {
 #[test]
 fn a_declared_service_that_exits_is_tested_as_a_job() {
     let (objects, _) =
-        Trial::empty().test(&format!("--service --cycles 3 {HAS_ROW}"), super::SAFE_APPEND, 0);
+        TestDir::new().kill_test(&format!("--service --cycles 3 {HAS_ROW}"), super::SAFE_APPEND, 0);
     assert_eq!(objects.last().expect("a summary")["tested_as_service"], false);
 }

@@ -6,8 +6,7 @@
 
 use beachdb::lab::SeededRng;
 
-use super::Trial;
-use crate::support::{by_tier, chosen_seeds};
+use crate::support::{TestDir, by_tier, chosen_seeds};
 
 /// In the scripts, `@` stands for a place where a variant may add noise.
 struct Job {
@@ -82,14 +81,14 @@ fn check_variant(seed: u64) {
         let parts: Vec<String> =
             steps.split('@').map(|part| format!("{part}{}", rng.one_of(noises))).collect();
         let script = format!("{} {ending}", parts.concat());
-        let yard = Trial::empty();
-        yard.script(&script);
-        yard.run(r"printf 'all:\n\tsh $(BEACH_START_DIR)/w.sh\n' > Makefile", 0);
+        let yard = TestDir::new();
+        yard.write_script(&script);
+        yard.sh(r"printf 'all:\n\tsh $(BEACH_START_DIR)/w.sh\n' > Makefile", 0);
 
         let service = if ending == "exit 0" { "" } else { "--service" };
         let test =
             format!("beach-crash run --dir d --seed {seed} --cycles 3 --wait 3 --pretty {service}");
-        yard.run(&format!("{test} {} -- {wrapper} # {script}", job.options), status);
+        yard.sh(&format!("{test} {} -- {wrapper} # {script}", job.options), status);
     }
 }
 
@@ -111,5 +110,5 @@ fn chatter_and_pace_do_not_change_a_verdict() {
 #[test]
 fn a_log_line_does_not_hide_the_rest_of_the_first_start() {
     let script = "mkdir -p data; echo starting; grep -q v2 conf || echo v2 > conf";
-    Trial::empty().test(&format!("--dir d --cycles 3 {}", JOBS[0].options), script, 7);
+    TestDir::new().kill_test(&format!("--dir d --cycles 3 {}", JOBS[0].options), script, 7);
 }

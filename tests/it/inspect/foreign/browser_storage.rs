@@ -7,11 +7,11 @@ use std::fs;
 use beachdb::format::coding::{put_field, put_sized, put_varint};
 use serde_json::{Value, json};
 
-use super::leveldb::StoreCopy;
 use super::wals::{PLAIN, encode_wal, manifest};
 use crate::cli::terminal;
 use crate::inspect::schema::assert_valid;
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir};
 
 const CHAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/leveldb/indexeddb/chat.leveldb");
 
@@ -19,12 +19,12 @@ const CHAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/leveldb/indexe
 type Row = (Vec<u8>, Option<Vec<u8>>);
 
 /// Copies the fixture without its blobs.
-fn chat() -> StoreCopy {
-    StoreCopy::of("indexeddb/chat.leveldb")
+fn chat() -> TestDir {
+    TestDir::copy_of("indexeddb/chat.leveldb")
 }
 
 /// Builds a store whose WAL has these rows.
-fn leveldb(comparator: &str, rows: &[Row]) -> StoreCopy {
+fn leveldb(comparator: &str, rows: &[Row]) -> TestDir {
     let mut batch = [&1u64.to_le_bytes()[..], &(rows.len() as u32).to_le_bytes()].concat();
     for (key, value) in rows {
         put_field(&mut batch, u8::from(value.is_some()), key);
@@ -39,7 +39,7 @@ fn leveldb(comparator: &str, rows: &[Row]) -> StoreCopy {
 }
 
 /// Builds an IndexedDB with the database `d` and the object store `я`.
-fn indexeddb(rows: &[Row]) -> StoreCopy {
+fn indexeddb(rows: &[Row]) -> TestDir {
     let names = [row(b"\0\0\0\0\xc9\0\x01\0d", b"\x01"), row(b"\0\x01\0\0\x32\x01\0", b"\x04\x4f")];
     leveldb("idb_cmp1", &[&names, rows].concat())
 }
@@ -97,15 +97,15 @@ fn undo(index: i64, (key, value): Row) -> Row {
 /// Returns some columns of a command's output, with `; ` between the lines. Also checks the exit
 /// status and the JSON output.
 #[track_caller]
-fn columns(store: &StoreCopy, line: &str, status: i32, indexes: &[usize]) -> String {
-    let (text, json) = (store.beach(line), store.beach(&format!("{line} --json")));
-    assert_eq!((text.0, json.0), (status, status), "{line}: {}", text.2);
-    assert_valid(&line[..4], &json.1);
+fn columns(store: &TestDir, line: &str, status: i32, indexes: &[usize]) -> String {
+    let (text, json) = (store.beach_line(line), store.beach_line(&format!("{line} --json")));
+    assert_eq!((text.code, json.code), (status, status), "{line}: {}", text.err);
+    assert_valid(&line[..4], &json.out);
     let pick = |line: &str| {
         let cells: Vec<_> = line.split('\t').collect();
         indexes.iter().map(|index| cells[*index]).collect::<Vec<_>>().join(" ")
     };
-    text.1.lines().map(pick).collect::<Vec<_>>().join("; ")
+    text.out.lines().map(pick).collect::<Vec<_>>().join("; ")
 }
 
 /// The values include a file, a compressed value and a value in a blob.
@@ -207,11 +207,11 @@ fn an_open_transaction_is_undone() {
         columns(&store, "find --records 2", 0, &[6]),
         format!("{pending}; {pending}; returned")
     );
-    let (status, _, warning) = store.beach("scan --decode chromium");
+    let RunResult { code: status, err: warning, .. } = store.beach_line("scan --decode chromium");
     assert!(status == 6 && warning.contains("1 uncommitted transaction"), "{warning}");
 
     rows.push(row(&undo_key(5), b"invalid"));
-    assert_eq!(indexeddb(&rows).beach("scan --records").0, 6);
+    assert_eq!(indexeddb(&rows).beach_line("scan --records").code, 6);
     rows.push(transaction(false));
     assert_eq!(
         columns(&indexeddb(&rows), "scan --records", 0, &[2, 3]),
@@ -232,7 +232,7 @@ fn only_find_shows_the_records_of_a_deleted_database() {
     ]);
     assert_eq!(columns(&store, "scan --records", 0, &[0, 1, 3]), r#"#2 #1 "kept""#);
     assert_eq!(columns(&store, "find --records 1", 0, &[0, 1, 5, 6]), r#"d я "gone" shadowed"#);
-    assert_eq!(store.beach("find --records 9").0, 1);
+    assert_eq!(store.beach_line("find --records 9").code, 1);
 }
 
 /// Both blobs have the same size, so only the sequence numbers assign them to their versions.
@@ -249,7 +249,7 @@ fn each_version_of_a_deleted_record_gets_its_own_blob() {
     ]);
     let compressed = [b"\xff\x11\x02\x09\x20", &serialized("new")[..]].concat();
     for (name, content) in [("00/2", serialized("original")), ("01/12b", compressed)] {
-        let path = store.path("../db.blob/1").join(name);
+        let path = store.path("db.blob/1").join(name);
         fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         fs::write(path, content).expect("a blob");
     }
@@ -275,9 +275,10 @@ fn records_that_cannot_be_decoded_are_counted() {
     ]);
     let values = columns(&store, "scan --records", 6, &[3]);
     assert!(["intact", "some text", "deep"].iter().all(|it| values.contains(it)), "{values}");
-    assert!(store.beach("scan --records").2.contains("could not fully decode 3 records"));
+    assert!(store.beach_line("scan --records").err.contains("could not fully decode 3 records"));
     for line in ["scan --records", "scan --decode chromium", "find --records rand"] {
-        let (status, json, _) = chat().beach(&format!("{line} --json"));
+        let RunResult { code: status, out: json, .. } =
+            chat().beach_line(&format!("{line} --json"));
         assert!(
             status == 6 && json.contains("1/00/2 is missing") && json.contains(r#""undecoded":1"#)
         );
@@ -288,18 +289,19 @@ fn records_that_cannot_be_decoded_are_counted() {
 fn a_single_file_is_decoded() {
     let store = chat();
     for name in ["CURRENT", "MANIFEST-000002"] {
-        fs::remove_file(store.path(name)).expect("a file");
+        fs::remove_file(store.db_path(name)).expect("a file");
     }
     for (tool, line) in [
         ("beach-walDump", "--ops --decode chromium db/000003.log"),
         ("beach-walDump", "--ops --json --decode chromium db/000003.log"),
         ("beach", "wal --decode chromium db/000003.log --ops"),
     ] {
-        let (status, listed, warning) = store.tool(tool, line, "");
+        let RunResult { code: status, out: listed, err: warning, .. } =
+            store.tool_line(tool, line, "");
         assert!(status == 6 && warning.contains("1 record;"), "{line}: {warning}");
         assert!(listed.contains("Привет") && listed.contains("password is swordfish"), "{line}");
     }
-    assert!(store.beach("scan --records").1.contains("chat\tm\t\"ru\"\t{\"text\":\"Привет"));
+    assert!(store.beach_line("scan --records").out.contains("chat\tm\t\"ru\"\t{\"text\":\"Привет"));
 }
 
 #[test]
@@ -310,9 +312,9 @@ fn session_storage_is_decoded() {
         &[row(b"map-12-tab", &text), row(b"next-map-id", b"13")],
     );
     assert_eq!(columns(&store, "scan --decode chromium", 0, &[1]), "一 Привет; 13");
-    assert_eq!(store.beach("get --decode chromium map-12-tab").1, "一 Привет\n");
+    assert_eq!(store.beach_line("get --decode chromium map-12-tab").out, "一 Привет\n");
     for mistake in ["scan --records", "scan --decode jsno", "get map-12-tab --decode jsno"] {
-        assert_eq!(store.beach(mistake).0, 2, "{mistake}");
+        assert_eq!(store.beach_line(mistake).code, 2, "{mistake}");
     }
 }
 
@@ -333,7 +335,7 @@ fn a_value_of_local_storage_reaches_a_script_unescaped() {
     );
 
     let mut get = Command::new("beach");
-    get.arg("--db").arg(store.path("")).args([
+    get.arg("--db").arg(store.db()).args([
         "get",
         "--raw",
         "--decode",
@@ -344,12 +346,15 @@ fn a_value_of_local_storage_reaches_a_script_unescaped() {
     assert_eq!(get.output().expect("it runs").stdout, state.as_bytes());
 
     assert_eq!(
-        store.beach("scan --decode chromium -0 --match *state").1,
+        store.beach_line("scan --decode chromium -0 --match *state").out,
         format!("site state\t{state}\0")
     );
-    assert_eq!(store.beach("scan --decode chromium --values-only --match *draft").1, "П\u{fffd}\n");
+    assert_eq!(
+        store.beach_line("scan --decode chromium --values-only --match *draft").out,
+        "П\u{fffd}\n"
+    );
 
-    let metadata = store.beach("scan --decode chromium --values-only META").1;
+    let metadata = store.beach_line("scan --decode chromium --values-only META").out;
     assert!(
         metadata.starts_with(r#"{"modified":"2026-12-29T"#) && metadata.contains(r#""size":62"#),
         "{metadata}"
@@ -359,8 +364,8 @@ fn a_value_of_local_storage_reaches_a_script_unescaped() {
 #[test]
 fn a_plain_scan_and_a_wrong_path_lead_to_the_records() {
     let store = chat();
-    assert!(store.beach("scan").2.contains("`scan --records`"));
-    let (status, _, said) = store.beach("--db typo scan --records");
+    assert!(store.beach_line("scan").err.contains("`scan --records`"));
+    let RunResult { code: status, err: said, .. } = store.beach_line("--db typo scan --records");
     assert!(status == 5 && !said.contains("is not one"), "{said}");
 }
 
@@ -370,7 +375,7 @@ fn a_quota_exceeded_error_is_decoded() {
         "02ff15fe000000000000000000000000ff105c710466756c6c00010000000000001440000000000000000000",
     );
     let store = indexeddb(&[row(&number(1.0), &stored.expect("hex"))]);
-    let (status, out, _) = store.beach("scan --records --values-only");
+    let RunResult { code: status, out, .. } = store.beach_line("scan --records --values-only");
     let error =
         json!({"$type": "QuotaExceededError", "message": "full", "quota": 5, "requested": null});
     assert_eq!((status, serde_json::from_str::<Value>(&out).ok()), (0, Some(error)), "{out}");

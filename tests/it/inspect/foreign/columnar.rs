@@ -8,11 +8,10 @@ use beachdb::foreign::store::parts::{ForeignItem, read_foreign_table};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 
-use super::leveldb::StoreCopy;
-use crate::support::by_tier;
+use crate::support::{RunResult, TestDir, by_tier};
 
-fn copy(format: u32) -> StoreCopy {
-    StoreCopy::of(&format!("../pebble-columnar/format-{format}"))
+fn copy(format: u32) -> TestDir {
+    TestDir::copy_of(&format!("../pebble-columnar/format-{format}"))
 }
 
 /// Reads an SSTable, and returns its keys and values with the number of problems.
@@ -34,16 +33,23 @@ fn every_command_reads_the_stores_of_kubo() {
     for (format, digest) in [(5, (295, 0xfeaa_69b9)), (7, (295, 0xd147_4ec0))] {
         let store = copy(format);
         assert_eq!(store.digest(""), digest);
-        assert_eq!(store.beach("check").0, 0);
-        let keys = store.beach("scan --keys-only").1;
+        assert_eq!(store.beach_line("check").code, 0);
+        let keys = store.beach_line("scan --keys-only").out;
         for key in keys.lines().step_by(70) {
-            let pair = store.beach(&format!("scan --enc hex --values-only {}", hex::encode(key))).1;
-            assert_eq!(store.beach(&format!("get --enc hex {}", hex::encode(key))).1, pair);
-            assert_eq!(store.beach(&format!("find {key}")).0, 0);
+            let pair =
+                store.beach_line(&format!("scan --enc hex --values-only {}", hex::encode(key))).out;
+            assert_eq!(store.beach_line(&format!("get --enc hex {}", hex::encode(key))).out, pair);
+            assert_eq!(store.beach_line(&format!("find {key}")).code, 0);
         }
-        assert_eq!(store.tool("beach", "--db new load --no-sync -", &store.beach("dump").1).0, 0);
-        assert_eq!(store.beach("diff db new").0, 0);
-        let (status, out, _) = store.tool("beach-sstDump", "--entries db/000031.sst", "");
+        assert_eq!(
+            store
+                .tool_line("beach", "--db new load --no-sync -", &store.beach_line("dump").out)
+                .code,
+            0
+        );
+        assert_eq!(store.beach_line("diff db new").code, 0);
+        let RunResult { code: status, out, .. } =
+            store.tool_line("beach-sstDump", "--entries db/000031.sst", "");
         assert!(status == 0 && out.contains(&format!("table of Pebble, format {format}")), "{out}");
     }
 }
@@ -52,7 +58,7 @@ fn every_command_reads_the_stores_of_kubo() {
 #[test]
 fn a_flipped_bit_is_reported_and_corrected_wherever_there_is_a_checksum() -> beachdb::Result<()> {
     for (format, unchecked_size) in [(5, 53), (7, 0)] {
-        let mut bytes = fs::read(copy(format).path("000031.sst")).expect("an SSTable");
+        let mut bytes = fs::read(copy(format).db_path("000031.sst")).expect("an SSTable");
         let (entries, problems) = read(&bytes)?;
         assert!(entries.len() > 10 && problems == 0);
         let footer = 8 * (bytes.len() - 61);
@@ -71,7 +77,7 @@ fn a_flipped_bit_is_reported_and_corrected_wherever_there_is_a_checksum() -> bea
 #[test]
 fn the_data_blocks_are_found_without_a_footer() -> beachdb::Result<()> {
     for format in [5, 7] {
-        let bytes = fs::read(copy(format).path("000031.sst")).expect("an SSTable");
+        let bytes = fs::read(copy(format).db_path("000031.sst")).expect("an SSTable");
         for lost_size in [20, 400] {
             let (entries, problems) = read(&bytes[..bytes.len() - lost_size])?;
             assert!(problems > 0 && entries == read(&bytes)?.0, "format {format}, {lost_size}");
@@ -82,9 +88,9 @@ fn the_data_blocks_are_found_without_a_footer() -> beachdb::Result<()> {
 
 #[test]
 fn an_unknown_key_schema_is_refused_by_name() {
-    let mut bytes = fs::read(copy(5).path("000031.sst")).expect("an SSTable");
+    let mut bytes = fs::read(copy(5).db_path("000031.sst")).expect("an SSTable");
     let name = bytes.windows(10).position(|it| it == b"DefaultKey").expect("a schema");
-    let dump = copy(5).tool("beach-sstDump", "db/000031.sst", "").1;
+    let dump = copy(5).tool_line("beach-sstDump", "db/000031.sst", "").out;
     let place: Vec<_> = dump
         .lines()
         .find(|it| it.contains("rocksdb.properties"))

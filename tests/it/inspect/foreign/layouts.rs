@@ -3,19 +3,19 @@
 
 use std::fs;
 
-use super::leveldb::StoreCopy;
 use super::rocksdb::copy;
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir};
 
-fn shell(store: &StoreCopy, script: &str) {
+fn shell(store: &TestDir, script: &str) {
     let mut shell = Command::new("sh");
-    shell.args(["-ec", script]).current_dir(store.path(".."));
+    shell.args(["-ec", script]).current_dir(store.root());
     let status = shell.env("REPO", env!("CARGO_MANIFEST_DIR")).status().expect("it runs");
     assert!(status.success(), "{script}");
 }
 
 /// Returns a store with this `wal_dir` option, whose WAL was moved to `dir`.
-fn with_wal_dir(option: &str, dir: &str) -> StoreCopy {
+fn with_wal_dir(option: &str, dir: &str) -> TestDir {
     let store = copy("prepared");
     let set_option = format!("echo wal_dir={option} >> db/OPTIONS-000009");
     shell(&store, &format!("mkdir -p {dir}; mv db/*.log {dir}; {set_option}"));
@@ -31,20 +31,20 @@ fn a_separate_wal_directory_is_found() {
         ("{store_path}/../logs", "logs"),
     ] {
         let store = with_wal_dir(option, dir);
-        let (status, value, said) = store.beach("get a");
+        let RunResult { code: status, out: value, err: said, .. } = store.beach_line("get a");
         assert_eq!((status, &*value), (0, "plain\n"), "{option}: {said}");
         assert!(said.contains("reading WALs from"), "{said}");
-        assert!(store.tool("beach-walDump", "--ops db", "").1.contains("plain"), "{option}");
+        assert!(store.tool_line("beach-walDump", "--ops db", "").out.contains("plain"), "{option}");
     }
 }
 
 #[test]
 fn the_advised_command_supplies_a_renamed_wal_directory() {
     let store = with_wal_dir("/moved/away", "renamed");
-    let (status, _, said) = store.beach("get a");
+    let RunResult { code: status, err: said, .. } = store.beach_line("get a");
     let advice = said.lines().find_map(|it| it.split_once("run: ")).expect("advice").1;
     shell(&store, &advice.replace("/PATH", r#""$PWD"/renamed"#));
-    assert_eq!((status, store.beach("get a").0), (3, 0));
+    assert_eq!((status, store.beach_line("get a").code), (3, 0));
 }
 
 /// The cases are a copy whose option names the original store, a checkpoint, two candidates,
@@ -58,10 +58,10 @@ fn the_wals_of_another_store_are_not_read_silently() {
     ] {
         let store = with_wal_dir("logs", "logs");
         shell(&store, script);
-        assert_eq!(store.beach("get a").0, status, "{script}");
+        assert_eq!(store.beach_line("get a").code, status, "{script}");
     }
     let store = with_wal_dir("/other/store/auxiliary/wals", "db/auxiliary/wals");
-    assert_eq!(store.beach("get a").0, 3);
+    assert_eq!(store.beach_line("get a").code, 3);
 }
 
 /// Backup 10 is backup 1 plus a WAL, and backup 11 is unfinished.
@@ -76,13 +76,13 @@ fn a_backup_directory_opens_at_its_newest_complete_backup() {
            cp meta/1 meta/10; echo private/10/000021.log crc32 0 >> meta/10
            mkdir private/11; : > meta/.11.tmp"#,
     );
-    let (status, pairs, said) = store.beach("--db bk scan");
+    let RunResult { code: status, out: pairs, err: said, .. } = store.beach_line("--db bk scan");
     assert_eq!((status, &*pairs), (0, "a\tnew\nb\t2\nc\t3\n"), "{said}");
     assert!(said.contains("backup 10"), "{said}");
-    assert_eq!(store.beach("diff bk/private/1 bk").1, "~ a\t1 -> new\n");
-    assert_eq!(store.beach("--db bk put k v").0, 5);
+    assert_eq!(store.beach_line("diff bk/private/1 bk").out, "~ a\t1 -> new\n");
+    assert_eq!(store.beach_line("--db bk put k v").code, 5);
     shell(&store, "rm bk/private/10/*.log bk/shared_checksum/000008*");
-    let (status, checked, _) = store.beach("--db bk check");
+    let RunResult { code: status, out: checked, .. } = store.beach_line("--db bk check");
     assert!(status == 3 && checked.contains("BW013") && checked.contains("BT013"), "{checked}");
 }
 
@@ -99,11 +99,11 @@ fn a_wal_or_sstable_with_an_unexpected_name_is_reported() {
         ("CURRENT", "application.log", 0, false),
     ] {
         let store = copy("base");
-        fs::copy(store.path(source), store.path(name)).expect("a copy");
-        let (check, scan) = (store.beach("check"), store.beach("scan"));
-        assert_eq!((check.0, check.1.contains(name)), (status, is_reported), "{name}");
-        assert_eq!((scan.0, scan.2.contains(name)), (status, is_reported), "{name}");
-        assert_eq!(check.1.contains("no corruption:"), status == 0, "{name}");
+        fs::copy(store.db_path(source), store.db_path(name)).expect("a copy");
+        let (check, scan) = (store.beach_line("check"), store.beach_line("scan"));
+        assert_eq!((check.code, check.out.contains(name)), (status, is_reported), "{name}");
+        assert_eq!((scan.code, scan.err.contains(name)), (status, is_reported), "{name}");
+        assert_eq!(check.out.contains("no corruption:"), status == 0, "{name}");
     }
 }
 
@@ -113,7 +113,7 @@ fn an_absent_key_hints_at_the_other_column_families() {
     for (line, has_hint) in
         [("get b00001", true), ("get k00000", false), ("get --in blobs x", false)]
     {
-        assert_eq!(store.beach(line).2.contains("for --in"), has_hint, "{line}");
+        assert_eq!(store.beach_line(line).err.contains("for --in"), has_hint, "{line}");
     }
 }
 
@@ -123,10 +123,10 @@ fn an_absent_key_hints_at_the_other_column_families() {
 fn an_unopenable_file_without_keys_does_not_stop_a_read() {
     let store = copy("prepared");
     let lines = ["scan", "check", "du", "wal db", "sst db", "manifest db", "find --prefix a"];
-    let results = || lines.map(|line| store.beach(line).0);
-    let before = (results(), store.beach("scan").1);
+    let results = || lines.map(|line| store.beach_line(line).code);
+    let before = (results(), store.beach_line("scan").out);
     shell(&store, "cd db; for name in LOCK LOG IDENTITY; do rm -f $name; ln -s $name $name; done");
-    assert_eq!((results(), store.beach("scan").1), before);
+    assert_eq!((results(), store.beach_line("scan").out), before);
     shell(&store, "cd db; ln -s 000099.log 000099.log");
-    assert_eq!(store.beach("scan").0, 5, "a WAL may hold keys");
+    assert_eq!(store.beach_line("scan").code, 5, "a WAL may hold keys");
 }

@@ -9,11 +9,9 @@ use std::path::{Path, PathBuf};
 use beachdb::foreign::store::ForeignStore;
 use beachdb::inspect::versions::VersionQuery;
 use beachdb::vfs::sim::SimVfs;
-use tempfile::TempDir;
 
 use crate::inspect::schema::assert_valid;
-use crate::support::by_tier;
-use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, by_tier};
 
 /// For each fixture, the number of pairs that its own engine lists, and their [`digest`].
 const LISTED: [(&str, usize, u32); 9] = [
@@ -36,50 +34,37 @@ fn files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").path())
 }
 
-/// A temporary directory that has a copy of a fixture in its subdirectory `db`.
-pub(super) struct StoreCopy(TempDir);
-
-impl StoreCopy {
-    pub(super) fn of(name: &str) -> StoreCopy {
-        let copy = StoreCopy(tempfile::tempdir().expect("a directory"));
-        fs::create_dir(copy.path("")).expect("a directory");
+impl TestDir {
+    /// Creates a directory whose store is a copy of a fixture.
+    pub(super) fn copy_of(name: &str) -> TestDir {
+        let copy = TestDir::new();
+        fs::create_dir(copy.db()).expect("a directory");
         for file in files(&fixture(name)) {
-            fs::copy(&file, copy.path("").join(file.file_name().expect("a name"))).expect("a copy");
+            fs::copy(&file, copy.db().join(file.file_name().expect("a name"))).expect("a copy");
         }
         copy
     }
 
-    pub(super) fn files(&self) -> impl Iterator<Item = PathBuf> + use<> {
-        files(&self.path(""))
+    pub(super) fn db_files(&self) -> impl Iterator<Item = PathBuf> + use<> {
+        files(&self.db())
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join("db").join(name)
+    /// Runs a tool on the store, with arguments that single spaces separate.
+    pub(super) fn tool_line(&self, tool: &str, line: &str, input: &str) -> RunResult {
+        let mut command = self.command(tool);
+        command.env("BEACH_DB", "db").args(line.split(' ')).write_stdin(input);
+        RunResult::of(&mut command).without_signal()
     }
 
-    pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
-        let mut bytes = fs::read(self.path(name)).expect("a file");
-        change(&mut bytes);
-        fs::write(self.path(name), bytes).expect("a file");
-    }
-
-    /// Runs a tool, and returns its exit status, standard output and standard error.
-    pub(super) fn tool(&self, tool: &str, line: &str, input: &str) -> (i32, String, String) {
-        let mut command = Command::new(tool);
-        command.current_dir(self.0.path()).env("BEACH_DB", "db").args(line.split(' '));
-        let output = command.write_stdin(input).output().expect("it runs");
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        (output.status.code().expect("a status"), text(&output.stdout), text(&output.stderr))
-    }
-
-    pub(super) fn beach(&self, line: &str) -> (i32, String, String) {
-        self.tool("beach", line, "")
+    pub(super) fn beach_line(&self, line: &str) -> RunResult {
+        self.tool_line("beach", line, "")
     }
 
     /// Runs a scan, and returns the number of pairs and the CRC-32 of a line for each: the key and
     /// the value's CRC-32, both in hexadecimal.
     pub(super) fn digest(&self, options: &str) -> (usize, u32) {
-        let (status, out, err) = self.beach(&format!("scan --enc hex{options}"));
+        let RunResult { code: status, out, err, .. } =
+            self.beach_line(&format!("scan --enc hex{options}"));
         assert_eq!(status, 0, "{err}");
         let line = |pair: &str| {
             let (key, value) = pair.split_once('\t').expect("a pair");
@@ -104,9 +89,10 @@ fn digest(scanned: &str) -> u32 {
 #[test]
 fn every_dialect_is_listed_as_its_engine_lists_it() {
     for (name, count, listed) in LISTED.into_iter().step_by(by_tier(4, 1)) {
-        let store = StoreCopy::of(name);
-        let has_current = store.path("CURRENT").exists();
-        let (status, pairs, said) = store.beach("--enc hex scan --trust-comparator");
+        let store = TestDir::copy_of(name);
+        let has_current = store.db_path("CURRENT").exists();
+        let RunResult { code: status, out: pairs, err: said, .. } =
+            store.beach_line("--enc hex scan --trust-comparator");
         let expected = if has_current { 0 } else { 3 };
         assert_eq!(
             (status, pairs.lines().count(), digest(&pairs)),
@@ -115,21 +101,22 @@ fn every_dialect_is_listed_as_its_engine_lists_it() {
         );
         assert_eq!(said.contains("uses the comparator"), name == "reverse", "{name}: {said}");
 
-        assert_eq!(store.beach("check").0, expected, "{name}");
+        assert_eq!(store.beach_line("check").code, expected, "{name}");
         assert!(
-            store.beach("--enc hex scan --reverse").1.lines().rev().eq(pairs.lines()),
+            store.beach_line("--enc hex scan --reverse").out.lines().rev().eq(pairs.lines()),
             "{name}"
         );
 
-        let dump = store.beach("dump --trust-comparator").1;
-        let loaded = store.tool("beach", "--db new load --no-sync --lenient -", &dump).0;
+        let dump = store.beach_line("dump --trust-comparator").out;
+        let loaded = store.tool_line("beach", "--db new load --no-sync --lenient -", &dump).code;
         assert_eq!(loaded, if has_current { 0 } else { 6 }, "{name}");
-        let (status, differences, _) = store.beach("diff db new --trust-comparator");
+        let RunResult { code: status, out: differences, .. } =
+            store.beach_line("diff db new --trust-comparator");
         assert_eq!((status, &*differences), (expected, ""), "{name}");
 
         if has_current {
-            fs::remove_file(store.path("CURRENT")).expect("removed");
-            let (status, again, _) = store.beach("--enc hex scan");
+            fs::remove_file(store.db_path("CURRENT")).expect("removed");
+            let RunResult { code: status, out: again, .. } = store.beach_line("--enc hex scan");
             assert!(status == 3 && again == pairs, "{name} without CURRENT");
         }
     }
@@ -140,18 +127,22 @@ fn every_dialect_is_listed_as_its_engine_lists_it() {
 #[test]
 fn single_keys_and_ranges_agree_with_the_list() {
     for name in ["history", "reverse", "minecraft"] {
-        let store = StoreCopy::of(name);
-        let listed = store.beach("--enc hex scan").1;
+        let store = TestDir::copy_of(name);
+        let listed = store.beach_line("--enc hex scan").out;
         let all: Vec<_> = listed.lines().filter_map(|line| line.split_once('\t')).collect();
         let (keys, values): (Vec<_>, Vec<_>) = all.iter().rev().step_by(97).copied().unzip();
         assert!(name != "minecraft" || keys[0].starts_with("ffff"));
-        let (status, got, _) =
-            store.beach(&format!("--enc hex --trust-comparator get {}", keys.join(" ")));
+        let RunResult { code: status, out: got, .. } =
+            store.beach_line(&format!("--enc hex --trust-comparator get {}", keys.join(" ")));
         assert_eq!((status, got.lines().collect()), (0, values), "{name}");
-        assert_eq!(store.beach(&format!("--enc hex --trust-comparator exists {}00", keys[1])).0, 1);
-        let range = store.beach(&format!("--enc hex scan --from {} --to {}", keys[2], keys[0])).1;
+        assert_eq!(
+            store.beach_line(&format!("--enc hex --trust-comparator exists {}00", keys[1])).code,
+            1
+        );
+        let range =
+            store.beach_line(&format!("--enc hex scan --from {} --to {}", keys[2], keys[0])).out;
         assert!(range.lines().eq(listed.lines().skip(all.len() - 195).take(194)), "{name}");
-        assert_eq!(store.beach("--in other scan --count").0, 2);
+        assert_eq!(store.beach_line("--in other scan --count").code, 2);
     }
 }
 
@@ -164,13 +155,13 @@ fn no_command_changes_the_store_and_writes_suggest_a_migration() {
 /// the change time of the directory.
 pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
     for lost in [&[][..], &["CURRENT", manifest]] {
-        let store = StoreCopy::of(name);
+        let store = TestDir::copy_of(name);
         for name in lost {
-            fs::remove_file(store.path(name)).expect("removed");
+            fs::remove_file(store.db_path(name)).expect("removed");
         }
 
         let content = || -> BTreeMap<_, _> {
-            files(&store.path("")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect()
+            files(&store.db()).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect()
         };
         let before = content();
 
@@ -183,7 +174,7 @@ pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
                 let it = fs::metadata(path).expect("a file");
                 (it.is_file().then(|| it.atime()), it.modified().ok(), it.ctime(), it.ctime_nsec())
             };
-            before.keys().chain([&store.path("")]).map(of).collect()
+            before.keys().chain([&store.db()]).map(of).collect()
         };
         let old_times = times();
 
@@ -200,7 +191,8 @@ pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
             "stats",
             "keyspaces",
         ] {
-            let (status, printed, said) = store.beach(&format!("--json {line}"));
+            let RunResult { code: status, out: printed, err: said, .. } =
+                store.beach_line(&format!("--json {line}"));
             assert_eq!(status, if lost.is_empty() { 0 } else { 3 }, "{line}: {said}");
             assert!(status != 0 || !printed.is_empty(), "{line} printed nothing");
             assert_valid(line.split(' ').next().expect("a command"), &printed);
@@ -224,7 +216,7 @@ pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
             "check --coverage",
             "stats --watch",
         ] {
-            let (status, printed, said) = store.beach(line);
+            let RunResult { code: status, out: printed, err: said, .. } = store.beach_line(line);
             assert_eq!((status, &*printed), (5, ""), "{line}: {said}");
             assert!(said.contains("beach --db db dump | beach --db NEW load -"), "{line}: {said}");
         }
@@ -260,21 +252,21 @@ fn corruption_is_reported_and_the_rest_is_read() {
     ];
 
     for (name, corrupt, status, left, finding) in cases {
-        let store = StoreCopy::of("small");
+        let store = TestDir::copy_of("small");
         store.change(name, corrupt);
-        let (scanned, checked) = (store.beach("scan --count"), store.beach("check"));
+        let (scanned, checked) = (store.beach_line("scan --count"), store.beach_line("check"));
         assert_eq!(
-            (scanned.0, scanned.1, checked.0),
+            (scanned.code, scanned.out, checked.code),
             (status, format!("{left}\n"), status),
             "{finding}"
         );
-        assert!(checked.1.contains(finding), "{finding}: {}", checked.1);
+        assert!(checked.out.contains(finding), "{finding}: {}", checked.out);
     }
 
     for (name, finding) in [("000005.ldb", "BT013"), ("000010.log", "BW013")] {
-        let store = StoreCopy::of("small");
-        fs::remove_file(store.path(name)).expect("removed");
-        let (status, _, said) = store.beach("get k00003");
+        let store = TestDir::copy_of("small");
+        fs::remove_file(store.db_path(name)).expect("removed");
+        let RunResult { code: status, err: said, .. } = store.beach_line("get k00003");
         assert!(status == 3 && said.contains(finding), "{said}");
     }
 }
@@ -336,18 +328,18 @@ fn no_corruption_invents_a_version_or_loses_one_silently() {
 /// The flipped bits are in a data block, its checksum, the Bloom filter and the index.
 #[test]
 fn a_flipped_bit_is_repaired_in_a_copy() {
-    let store = StoreCopy::of("small");
+    let store = TestDir::copy_of("small");
     store.change("000005.ldb", |it| {
         for at in [1928, 0x67b - 2, 6900, 7330] {
             it[at] ^= 4;
         }
     });
-    let (status, printed, _) =
-        store.tool("beach-sstDump", "--json doctor db/000005.ldb --write-fixed fixed", "");
+    let RunResult { code: status, out: printed, .. } =
+        store.tool_line("beach-sstDump", "--json doctor db/000005.ldb --write-fixed fixed", "");
     assert_valid("sstDump-doctor", &printed);
     assert_eq!((status, printed.matches("flipped_bit").count()), (0, 4), "{printed}");
     assert_eq!(
-        fs::read(store.0.path().join("fixed")).ok(),
+        fs::read(store.root().join("fixed")).ok(),
         fs::read(fixture("small/000005.ldb")).ok()
     );
 }
@@ -356,15 +348,16 @@ fn a_flipped_bit_is_repaired_in_a_copy() {
 /// raw bytes.
 #[test]
 fn local_storage_is_decoded() {
-    let store = StoreCopy::of("chromium");
-    let listed = store.beach("scan --prefix _ --decode chromium").1;
+    let store = TestDir::copy_of("chromium");
+    let listed = store.beach_line("scan --prefix _ --decode chromium").out;
     let is_text = |it: &&str| it.starts_with("http://127.0.0.1:8571 ") && !it.contains(r"\x0");
     assert_eq!(listed.lines().filter(is_text).count(), 81, "{listed}");
     let key = r"_http://127.0.0.1:8571\x00\x01note1";
     let decoded = r#""decoded_key":"http://127.0.0.1:8571 note1","decoded":"Ebbe und Flut 1""#;
     for (command, flag) in [("get", "-q"), ("scan", "--prefix"), ("find", "--values")] {
-        let printed =
-            store.beach(&format!("--json --enc escape {command} {flag} {key} --decode chromium")).1;
+        let printed = store
+            .beach_line(&format!("--json --enc escape {command} {flag} {key} --decode chromium"))
+            .out;
         assert_valid(command, &printed);
         assert!(printed.contains(decoded) && printed.contains(r"\u0000\u0001note1"), "{printed}");
     }
@@ -372,8 +365,9 @@ fn local_storage_is_decoded() {
 
 #[test]
 fn keys_reads_a_leveldb_store_and_is_named_among_the_commands_that_do() {
-    let store = StoreCopy::of("small");
-    let (status, printed, said) = store.beach("keys k0000* --count");
+    let store = TestDir::copy_of("small");
+    let RunResult { code: status, out: printed, err: said, .. } =
+        store.beach_line("keys k0000* --count");
     assert_eq!((status, &*printed), (0, "8\n"), "{said}");
-    assert!(store.beach("ttl x").2.contains("with get, scan, keys"));
+    assert!(store.beach_line("ttl x").err.contains("with get, scan, keys"));
 }

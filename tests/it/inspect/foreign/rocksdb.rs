@@ -8,10 +8,9 @@ use beachdb::foreign::format::record::masked;
 use beachdb::format::coding::{put_sized, put_varint};
 use serde_json::Value;
 
-use super::leveldb::StoreCopy;
 use crate::inspect::schema::assert_valid;
-use crate::support::by_tier;
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, by_tier};
 
 /// The number of lines in a listing, and the CRC-32 of the sorted lines.
 type Digest = (usize, u32);
@@ -30,8 +29,8 @@ const LISTED: [(&str, Digest, usize, Option<Digest>); 9] = [
     ("../pebble", (2801, 0xe6d1_c7c4), 0, None),
 ];
 
-pub(super) fn copy(name: &str) -> StoreCopy {
-    StoreCopy::of(&format!("../rocksdb/{name}"))
+pub(super) fn copy(name: &str) -> TestDir {
+    TestDir::copy_of(&format!("../rocksdb/{name}"))
 }
 
 fn digest(mut lines: Vec<String>) -> Digest {
@@ -42,20 +41,20 @@ fn digest(mut lines: Vec<String>) -> Digest {
 /// Runs a command in every keyspace. Returns each output line, mapped by `line` and prefixed with
 /// the keyspace.
 fn in_each_keyspace(
-    store: &StoreCopy,
+    store: &TestDir,
     command: &str,
     line: fn(&str) -> Option<String>,
 ) -> Vec<String> {
     let mut lines = Vec::new();
-    for name in store.beach("keyspaces").1.lines() {
-        let printed = store.beach(&format!("--in {name} {command}")).1;
+    for name in store.beach_line("keyspaces").out.lines() {
+        let printed = store.beach_line(&format!("--in {name} {command}")).out;
         lines.extend(printed.lines().filter_map(line).map(|it| format!("{name} {it}\n")));
     }
     lines
 }
 
 /// Lists each pair as its column family, its key in hexadecimal, and the CRC-32 of its value.
-fn pairs(store: &StoreCopy) -> Vec<String> {
+fn pairs(store: &TestDir) -> Vec<String> {
     in_each_keyspace(store, "--enc hex scan", |line| {
         let (key, value) = line.split_once('\t')?;
         Some(format!("{key} {:08x}", crc32fast::hash(&hex::decode(value).ok()?)))
@@ -65,7 +64,7 @@ fn pairs(store: &StoreCopy) -> Vec<String> {
 /// Lists each version as its column family, key, sequence number and kind. Like RocksDB, omits
 /// versions that are dead or covered by a range deletion. The trailing space in the command passes
 /// an empty prefix.
-fn versions(store: &StoreCopy) -> Vec<String> {
+fn versions(store: &TestDir) -> Vec<String> {
     in_each_keyspace(store, "--json find --prefix ", |line| {
         let it = serde_json::from_str(line)
             .ok()
@@ -89,25 +88,26 @@ fn every_store_is_listed_as_its_engine_lists_it() {
         assert_eq!(digest(pairs(&store)), listed, "{name}");
         assert_eq!(all.map(|_| digest(versions(&store))), all, "{name}");
 
-        let (status, checked, _) = store.beach("check");
+        let RunResult { code: status, out: checked, .. } = store.beach_line("check");
         assert_eq!(status, 0, "{name}: {checked}");
 
         let expected = if wide > 0 { 6 } else { 0 };
-        let (status, dump, said) = store.beach("dump");
+        let RunResult { code: status, out: dump, err: said, .. } = store.beach_line("dump");
         assert_eq!(status, expected, "{name}: {said}");
         assert_eq!(said.contains(&format!("warning: {wide} key")), wide > 0, "{said}");
 
         // The dump of a store with named columns is incomplete, so only a lenient load accepts it.
         let load = format!("--db new load --no-sync {}-", if wide > 0 { "--lenient " } else { "" });
-        assert_eq!(store.tool("beach", &load, &dump).0, expected, "{name}");
-        let (status, differences, _) = store.beach("--json diff db new --trust-comparator");
+        assert_eq!(store.tool_line("beach", &load, &dump).code, expected, "{name}");
+        let RunResult { code: status, out: differences, .. } =
+            store.beach_line("--json diff db new --trust-comparator");
         assert_valid("diff", &differences);
         let summary: Value = serde_json::from_str(&differences).expect("only a summary");
         assert_eq!((status, &summary["equal"]), (expected, &listed.0.into()), "{name}");
 
-        let size: u64 = store.files().map(|it| it.metadata().expect("a file").len()).sum();
+        let size: u64 = store.db_files().map(|it| it.metadata().expect("a file").len()).sum();
         assert!(
-            store.beach("--json du").1.contains(&format!(r#""summary","bytes":{size},"#)),
+            store.beach_line("--json du").out.contains(&format!(r#""summary","bytes":{size},"#)),
             "{name}"
         );
     }
@@ -138,9 +138,10 @@ fn corruption_is_reported_and_the_rest_is_read() {
     for (name, corrupt, count, finding) in cases {
         let store = copy("base");
         store.change(name, corrupt);
-        let (left, (status, checked, _)) = (pairs(&store), store.beach("check"));
+        let (left, RunResult { code: status, out: checked, .. }) =
+            (pairs(&store), store.beach_line("check"));
         assert!(status == 3 && checked.contains(finding), "{finding}: {checked}");
-        assert_eq!((store.beach("dump").0, left.len()), (3, count), "{finding}");
+        assert_eq!((store.beach_line("dump").code, left.len()), (3, count), "{finding}");
         assert!(left.iter().all(|it| sound.contains(it)), "{finding}");
     }
 }
@@ -151,9 +152,9 @@ fn a_missing_file_is_named_with_the_option_that_may_explain_it() {
         [("000011.sst", "BT013"), ("000013.blob", "BS012"), ("000014.log", "BW013")]
     {
         let store = copy("base");
-        fs::remove_file(store.path(name)).expect("removed");
+        fs::remove_file(store.db_path(name)).expect("removed");
         store.change("OPTIONS-000009", |it| it.extend(b"  wal_dir=/fast/logs\n"));
-        let (status, _, said) = store.beach("dump");
+        let RunResult { code: status, err: said, .. } = store.beach_line("dump");
         assert!(status == 3 && said.contains(finding) && said.contains(name), "{said}");
         assert_eq!(said.contains("wal_dir=/fast/logs"), finding == "BW013", "{said}");
     }
@@ -163,8 +164,8 @@ fn a_missing_file_is_named_with_the_option_that_may_explain_it() {
 #[test]
 fn a_missing_first_wal_is_noticed() {
     let store = copy("killed");
-    fs::remove_file(store.path("000017.log")).expect("removed");
-    let (status, _, said) = store.beach("get a/00000");
+    fs::remove_file(store.db_path("000017.log")).expect("removed");
+    let RunResult { code: status, err: said, .. } = store.beach_line("get a/00000");
     assert!(status == 3 && said.contains("BW013 corruption db/000017.log"), "{said}");
 }
 
@@ -173,29 +174,29 @@ fn a_missing_first_wal_is_noticed() {
 #[test]
 fn column_families_are_recovered_from_the_sstables_alone() {
     let store = copy("families");
-    fs::remove_file(store.path("000018.log")).expect("removed");
-    let sound = store.beach("scan --in dictionary").1;
-    for (count, path) in store.files().collect::<Vec<_>>().into_iter().enumerate() {
+    fs::remove_file(store.db_path("000018.log")).expect("removed");
+    let sound = store.beach_line("scan --in dictionary").out;
+    for (count, path) in store.db_files().collect::<Vec<_>>().into_iter().enumerate() {
         let copies = if path.ends_with("000020.sst") { 200 } else { 1 };
         for copy in (0..copies).filter(|_| path.extension().is_some_and(|it| it == "sst")) {
             let name = format!("{copy:08x}-0000-4000-8000-{count:012x}");
-            fs::hard_link(&path, store.path(&name)).expect("a link");
+            fs::hard_link(&path, store.db_path(&name)).expect("a link");
         }
         fs::remove_file(path).expect("removed");
     }
     let script =
         r#"ulimit -n 100; "$0" keyspaces; "$0" scan --in dictionary; "$0" check | tail -1"#;
     let mut shell = Command::new("sh");
-    shell.args(["-c", script, env!("CARGO_BIN_EXE_beach")]).env("BEACH_DB", store.path(""));
+    shell.args(["-c", script, env!("CARGO_BIN_EXE_beach")]).env("BEACH_DB", store.db());
     let printed = String::from_utf8(shell.output().expect("it runs").stdout).expect("text");
     let expected = format!("default\nblobs\nreverse\ndictionary\n{sound}corruption: ");
     assert!(printed.starts_with(&expected) && printed.contains(" in 203 files"), "{printed}");
 }
 
 /// Returns the output lines of `find` without the locations of the versions.
-pub(super) fn find_without_locations(store: &StoreCopy, line: &str) -> Vec<String> {
+pub(super) fn find_without_locations(store: &TestDir, line: &str) -> Vec<String> {
     let fate = |line: &str| line.split('\t').take(5).collect::<Vec<_>>().join(" ");
-    store.beach(line).1.lines().map(fate).collect()
+    store.beach_line(line).out.lines().map(fate).collect()
 }
 
 #[test]
@@ -214,34 +215,36 @@ fn merge_operands_blobs_columns_and_transactions_are_shown() {
         ("find --in blobs b00001", 0, r#""blob":{"path":"db/000021.blob","offset":68}"#),
         ("keyspaces", 0, r#""name":"empty""#),
     ] {
-        let (ended, printed, _) = store.beach(&format!("--json {line}"));
+        let RunResult { code: ended, out: printed, .. } =
+            store.beach_line(&format!("--json {line}"));
         assert!(ended == status && printed.contains(shown), "{line}: {ended} {printed}");
         assert_valid(line.split(' ').next().expect("a command"), &printed);
     }
 
-    assert_eq!(store.beach("get --raw m00000").1, "0,1,2");
+    assert_eq!(store.beach_line("get --raw m00000").out, "0,1,2");
 
     let (store, get) = (copy("merged"), "get --enc hex 00000000000000003030303030303030");
-    let (status, printed, _) = store.beach(get);
+    let RunResult { code: status, out: printed, .. } = store.beach_line(get);
     assert_eq!(
         (status, &*printed),
         (6, "operand\t#4\t7a22212f\noperand\t#3\t5e7b5668\nbase\t#1\t5e7b5668\n")
     );
 
-    let (status, json, _) = store.beach(&format!("--json {get}"));
+    let RunResult { code: status, out: json, .. } = store.beach_line(&format!("--json {get}"));
     assert!(status == 6 && !json.is_empty(), "status {status}: {json}");
     assert_valid("get", &json);
 
     let store = copy("timestamps");
-    assert_eq!(store.beach("get k00000 k00001").1, "at 300\nin the log\n");
-    assert!(store.beach("find k00001").1.contains("\ttimestamp 500\n"));
+    assert_eq!(store.beach_line("get k00000 k00001").out, "at 300\nin the log\n");
+    assert!(store.beach_line("find k00001").out.contains("\ttimestamp 500\n"));
 
     let store = copy("prepared");
-    assert_eq!(store.beach("scan").1, "a\tplain\nb\tby a transaction\nc\tin between\n");
-    let all = store.beach("find --prefix ").1;
+    assert_eq!(store.beach_line("scan").out, "a\tplain\nb\tby a transaction\nc\tin between\n");
+    let all = store.beach_line("find --prefix ").out;
     assert!(all.contains("is pending") && all.contains("was rolled back"), "{all}");
 
-    let (status, printed, said) = copy("plain-table").beach("scan");
+    let RunResult { code: status, out: printed, err: said, .. } =
+        copy("plain-table").beach_line("scan");
     assert!(status == 5 && printed.is_empty() && said.contains("PlainTable"), "{said}");
 }
 
@@ -273,14 +276,14 @@ pub(super) fn batch_record(first: u64, count: u32, items: &str) -> Vec<u8> {
     record(&[&first.to_le_bytes()[..], &count.to_le_bytes(), &encoded(items)].concat())
 }
 
-impl StoreCopy {
+impl TestDir {
     pub(super) fn append_edit(&self, edit: &str) {
         self.change("MANIFEST-000005", |it| it.extend(record(&encoded(edit))));
     }
 
     /// Creates a WAL with one batch.
     pub(super) fn create_wal(&self, number: u64, first: u64, count: u32, items: &str) {
-        fs::write(self.path(&format!("{number:06}.log")), batch_record(first, count, items))
+        fs::write(self.db_path(&format!("{number:06}.log")), batch_record(first, count, items))
             .expect("a log");
     }
 }
@@ -293,7 +296,7 @@ fn a_wal_can_be_live_for_only_some_column_families() {
     store.append_edit("200 1 201 other 2 11");
     store.create_wal(10, 100, 4, "1 x kept 5 1 x flushed 5 7 x dropped 9 5 1 y late 10 name");
     store.create_wal(11, 200, 2, "5 1 y early 11 name 5 1 z after");
-    assert_eq!(store.beach("get x").1, "kept\n");
+    assert_eq!(store.beach_line("get x").out, "kept\n");
     let expected = [
         "[other] x #101 PUT flushed dead: a table has it",
         "[other] y #201 PUT late returned",
@@ -301,9 +304,9 @@ fn a_wal_can_be_live_for_only_some_column_families() {
         "[other] z #202 PUT after returned",
     ];
     assert_eq!(find_without_locations(&store, "--in other find --values --prefix "), expected);
-    assert_eq!(store.beach("--in other scan").1, "y\tlate\nz\tafter\n");
-    assert!(store.beach("--in #8 find x").1.contains("family was dropped"));
-    assert_eq!(store.beach("--in #8 get x").0, 1);
+    assert_eq!(store.beach_line("--in other scan").out, "y\tlate\nz\tafter\n");
+    assert!(store.beach_line("--in #8 find x").out.contains("family was dropped"));
+    assert_eq!(store.beach_line("--in #8 get x").code, 1);
 }
 
 #[test]
@@ -316,13 +319,14 @@ fn range_deletions_follow_the_order_of_their_family() {
         let store = copy("prepared");
         store.append_edit(&format!("200 1 201 other 1 {order} 2 4"));
         store.create_wal(10, 100, 6, "5 1 a v 5 1 b v 5 1 c v 5 1 d v 14 1 a c 14 1 d c");
-        let (ended, printed, said) = store.beach("--in other scan --keys-only");
+        let RunResult { code: ended, out: printed, err: said, .. } =
+            store.beach_line("--in other scan --keys-only");
         assert_eq!(
             (ended, &*printed, said.contains("BS011")),
             (status, left, status == 6),
             "{order}"
         );
-        assert_eq!(store.beach("scan").0, 0);
+        assert_eq!(store.beach_line("scan").code, 0);
     }
 }
 
@@ -333,10 +337,10 @@ fn a_range_deletion_ends_with_its_table() {
     for (largest, status) in [("key/00065%", 0), ("key/00065!", 1)] {
         let store = copy("prepared");
         let table = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/rocksdb/tables/v5-xxh3-lz4.sst");
-        let size = fs::copy(table, store.path("000002.sst")).expect("a table");
+        let size = fs::copy(table, store.db_path("000002.sst")).expect("a table");
         store.append_edit(&format!("100 1 2 {size} a! {largest} 1 9999"));
         store.create_wal(10, 0, 1, "1 key/00065 v");
-        let found = store.beach("find key/00065").1;
+        let found = store.beach_line("find key/00065").out;
         let is_deleted =
             found.lines().find(|it| it.contains("\t#0\t")).map(|it| it.contains("range"));
         assert_eq!(is_deleted, Some(status == 1), "{found}");
@@ -352,7 +356,7 @@ fn the_manifest_reveals_lost_wals_and_overlapping_tables() {
     ] {
         let store = copy("base");
         store.append_edit(edit);
-        let (status, checked, _) = store.beach("check");
+        let RunResult { code: status, out: checked, .. } = store.beach_line("check");
         assert!(status == 3 && checked.contains(finding), "{checked}");
     }
 }

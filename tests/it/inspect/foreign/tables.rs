@@ -15,8 +15,7 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, File, Vfs};
 
 use crate::inspect::schema::assert_valid;
-use crate::support::by_tier;
-use crate::support::process::Command;
+use crate::support::{RunResult, TestDir, by_tier};
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
@@ -99,18 +98,15 @@ fn line(key: &[u8], seqno: u64, kind: &str, value: &[u8]) -> String {
     format!("{} {seqno} {kind} {:08x}\n", key.escape_ascii(), crc32fast::hash(value))
 }
 
-/// Writes `bytes` to a file named `it`, and runs `beach-sstDump` in its directory. Returns the exit
-/// status, standard output, standard error, and the content of the file `fixed` if the tool wrote
-/// it.
-fn tool(bytes: &[u8], line: &str) -> (i32, String, String, Option<Vec<u8>>) {
-    let dir = tempfile::tempdir().expect("a directory");
-    fs::write(dir.path().join("it"), bytes).expect("a file");
-    let mut command = Command::new("beach-sstDump");
+/// Writes `bytes` to a file named `it` in a new directory, and runs `beach-sstDump` there.
+fn tool(bytes: &[u8], line: &str) -> RunResult {
+    tool_in(&TestDir::new(), bytes, line)
+}
+
+fn tool_in(dir: &TestDir, bytes: &[u8], line: &str) -> RunResult {
+    dir.file("it", bytes);
     let words = line.split(' ').map(|it| it.strip_prefix('@').map_or(it.into(), fixture));
-    let output = command.current_dir(&dir).args(words).output().expect("it runs");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let fixed = fs::read(dir.path().join("fixed")).ok();
-    (output.status.code().expect("a status"), text(&output.stdout), text(&output.stderr), fixed)
+    RunResult::of(dir.command("beach-sstDump").args(words)).without_signal()
 }
 
 /// The digests are computed from RocksDB's listing, or from the input that it was given. A lookup
@@ -176,7 +172,10 @@ fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
     {
         let mut bytes = table(name);
         bytes[100] ^= 1;
-        let (status, printed, _, fixed) = tool(&bytes, "--json doctor it --write-fixed fixed");
+        let dir = TestDir::new();
+        let RunResult { code: status, out: printed, .. } =
+            tool_in(&dir, &bytes, "--json doctor it --write-fixed fixed");
+        let fixed = fs::read(dir.path("fixed")).ok();
         assert_valid("sstDump-doctor", &printed);
         assert_eq!((status, fixed), (0, Some(table(name))), "{name}");
     }
@@ -355,7 +354,7 @@ fn unsupported_formats_and_commands_are_named_in_the_error() {
         (table("v5-xxh3-lz4"), "at it 0", "`at` supports only BeachDB's SSTables"),
         (Vec::new(), "get @rocksdb/base k", "find KEY"),
     ] {
-        let (status, _, said, _) = tool(&bytes, line);
+        let RunResult { code: status, err: said, .. } = tool(&bytes, line);
         assert!(
             status == 5 && said.contains(name) && said.lines().count() == 1,
             "{line}: {status} {said}"
@@ -369,11 +368,11 @@ fn range_keys_are_refused_in_a_store_but_not_in_a_single_sstable() {
     builder.data(&[(internal_key("tide", 1, 1), b"low".to_vec())]);
     let range_keys = builder.block(&[(internal_key("a", 2, 21), Vec::new())]);
     let bytes = builder.finish(2, vec![(b"pebble.range_key".into(), range_keys)]);
-    let (status, out, said, _) = tool(&bytes, "--entries it");
+    let RunResult { code: status, out, err: said, .. } = tool(&bytes, "--entries it");
     assert!(status == 0 && out.contains("low") && said.contains("range keys"), "{out}{said}");
-    let store = super::leveldb::StoreCopy::of("../pebble");
+    let store = TestDir::copy_of("../pebble");
     store.change("000005.sst", |old| *old = bytes);
-    let (status, _, said) = store.beach("scan");
+    let RunResult { code: status, err: said, .. } = store.beach_line("scan");
     assert!(status == 5 && said.contains("a Pebble range key"), "{said}");
 }
 
@@ -407,10 +406,10 @@ fn the_tool_shows_a_table_of_any_engine() {
         (&[], "--entries @rocksdb/families", 0, ",BLOB = "),
         (&[], "--entries @leveldb/minecraft", 0, "  deflate, "),
     ] {
-        let (ended, printed, said, _) = tool(bytes, line);
+        let RunResult { code: ended, out: printed, err: said, .. } = tool(bytes, line);
         assert!(ended == status && printed.contains(shown), "{line}: {ended} {said}\n{printed}");
 
-        let (ended, printed, ..) = tool(bytes, &format!("--json {line}"));
+        let RunResult { code: ended, out: printed, .. } = tool(bytes, &format!("--json {line}"));
         assert_eq!(ended, status, "{line}");
         assert!(!printed.is_empty(), "{line} printed nothing");
 
@@ -433,7 +432,7 @@ fn an_sstable_with_plain_keys_is_read() -> beachdb::Result<()> {
         let bytes = super::unverified::leveldb_table(key, b"value");
         let read = Listing::of(&bytes, Some(key))?;
         assert_eq!((read.lines(), read.corrupt), (line(key, 0, "put", b"value"), 0));
-        let (status, _, said, _) = tool(&bytes, "it");
+        let RunResult { code: status, err: said, .. } = tool(&bytes, "it");
         assert!(status == 0 && said.contains("plain keys"), "{said}");
     }
     Ok(())
@@ -471,7 +470,7 @@ fn an_entry_of_an_unknown_type_is_refused_wherever_it_is() {
         footer.resize(40, 0);
         bytes.extend([&footer[..], &0xdb47_7524_8b80_fb57_u64.to_le_bytes()].concat());
 
-        let (status, _, why, _) = tool(&bytes, "it");
+        let RunResult { code: status, err: why, .. } = tool(&bytes, "it");
         assert!(status == 5 && why.contains("an entry of type 42"), "{status}: {why}");
     }
 }

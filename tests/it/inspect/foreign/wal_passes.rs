@@ -1,14 +1,14 @@
 //! A command reads the WALs of another engine's store once, however many queries it makes.
 
-use super::leveldb::StoreCopy;
 use super::rocksdb::{batch_record, copy};
+use crate::support::TestDir;
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
 
 const BLOCK_SIZE: usize = 32 << 10;
 
 /// Returns a store with two column families and a WAL of this many blocks. Each block has one put.
-fn store_with_large_wal(block_count: usize) -> StoreCopy {
+fn store_with_large_wal(block_count: usize) -> TestDir {
     let put = |number: usize, size| {
         let key_number = number * 7919 % block_count;
         batch_record(401 + number as u64, 1, &format!("1 z{key_number:05} {}", "v".repeat(size)))
@@ -23,10 +23,10 @@ fn store_with_large_wal(block_count: usize) -> StoreCopy {
 }
 
 /// Returns the number of bytes that a successful command reads.
-fn bytes_read(store: &StoreCopy, line: &str) -> usize {
+fn bytes_read(store: &TestDir, line: &str) -> usize {
     let script = format!("beach {line} > /dev/null && sed -n 's/^rchar: //p' /proc/$$/io");
     let mut command = Command::new("sh");
-    command.args(["-c", &script]).current_dir(store.path("..")).env("BEACH_DB", "db");
+    command.args(["-c", &script]).current_dir(store.root()).env("BEACH_DB", "db");
     let output = command.output().expect("it runs");
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8_lossy(&output.stdout).trim().parse().expect("a number")
@@ -54,5 +54,5 @@ fn a_wal_that_exceeds_the_memory_for_sorting_is_read_once() {
     assert!(bytes_read(&store, "scan") / (6400 * BLOCK_SIZE) <= 2);
 
     let keys: String = (0..6400).map(|number| format!("z{number:05}\n")).collect();
-    assert!(store.beach("scan --keys-only --prefix z").1 == keys);
+    assert!(store.beach_line("scan --keys-only --prefix z").out == keys);
 }

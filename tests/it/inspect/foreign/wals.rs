@@ -13,8 +13,8 @@ use beachdb::inspect::frames::HoleClass;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 
-use super::leveldb::StoreCopy;
 use crate::inspect::schema::assert_valid;
+use crate::support::{RunResult, TestDir};
 
 /// The type code of an unfragmented record, and the size of the fragment header.
 pub(super) type FragmentLayout = (u8, usize);
@@ -94,29 +94,37 @@ fn read(bytes: &[u8]) -> (Vec<Vec<u8>>, Vec<HoleClass>) {
     (records, holes)
 }
 
-/// Runs a dump tool, and returns its exit status and its standard output and error. Also validates
-/// the JSON output of the same command.
-fn run_dump(store: &StoreCopy, tool: &str, line: &str) -> (i32, String) {
-    let (status, out, err) = store.tool(tool, line, "");
-    let (same, json, _) = store.tool(tool, &format!("{line} --json"), "");
-    assert_valid(if tool == "beach-walDump" { "wal-foreign" } else { "manifest-foreign" }, &json);
-    assert_eq!(status, same);
-    (status, out + &err)
+/// Runs a dump tool. Also validates the JSON output of the same command.
+fn run_dump(store: &TestDir, tool: &str, line: &str) -> RunResult {
+    let ran = store.tool_line(tool, line, "");
+    let json = store.tool_line(tool, &format!("{line} --json"), "");
+    assert_valid(
+        if tool == "beach-walDump" { "wal-foreign" } else { "manifest-foreign" },
+        &json.out,
+    );
+    assert_eq!(ran.code, json.code);
+    ran
 }
 
 /// Calls [`run_dump`] on a file that has these bytes and a name that does not reveal its format.
-fn run_dump_on_bytes(tool: &str, line: &str, bytes: &[u8]) -> (i32, String) {
-    let store = StoreCopy::of("small");
-    fs::write(store.path("../it"), bytes).expect("a file");
+fn run_dump_on_bytes(tool: &str, line: &str, bytes: &[u8]) -> RunResult {
+    let store = TestDir::copy_of("small");
+    fs::write(store.path("it"), bytes).expect("a file");
     run_dump(&store, tool, format!("{line} it").trim_start())
 }
 
 #[track_caller]
-fn assert_output((status, said): (i32, String), expected: i32, parts: &[&str]) {
+fn assert_output(ran: RunResult, expected: i32, parts: &[&str]) {
+    let said = ran.all_output();
+    assert_contains(&said, parts);
+    assert_eq!(ran.code, expected, "{said}");
+}
+
+#[track_caller]
+fn assert_contains(said: &str, parts: &[&str]) {
     for part in parts {
         assert!(said.contains(part), "{part}\nis not in\n{said}");
     }
-    assert_eq!(status, expected, "{said}");
 }
 
 fn filled(sizes: &[usize]) -> Vec<Vec<u8>> {
@@ -252,18 +260,19 @@ fn the_wals_of_the_fixtures_are_dumped() {
             ],
         ),
     ] {
-        assert_output(run_dump(&StoreCopy::of(name), "beach-walDump", line), 0, parts);
+        assert_output(run_dump(&TestDir::copy_of(name), "beach-walDump", line), 0, parts);
     }
 
-    let store = StoreCopy::of("../rocksdb/killed");
-    let (_, said) = run_dump(&store, "beach-walDump", "--ops --from-seq 15000 --to-seq 15002 db");
+    let store = TestDir::copy_of("../rocksdb/killed");
+    let said =
+        run_dump(&store, "beach-walDump", "--ops --from-seq 15000 --to-seq 15002 db").all_output();
     assert_eq!(said.lines().filter(|line| line.starts_with("    ")).count(), 3, "{said}");
 }
 
 /// The corruption includes the fragment that declares the compression of all later records.
 #[test]
 fn corruption_in_a_wal_is_reported_with_its_offset() {
-    let store = StoreCopy::of("../rocksdb/compressed-log");
+    let store = TestDir::copy_of("../rocksdb/compressed-log");
     store.change("000004.log", |it| {
         it[..4].fill(1);
         it[0x70] ^= 3;
@@ -279,8 +288,8 @@ fn corruption_in_a_wal_is_reported_with_its_offset() {
         "3 corrupt places",
     ];
     assert_output(run_dump(&store, "beach-walDump", "db"), 3, &parts);
-    let store = StoreCopy::of("small");
-    fs::remove_file(store.path("000010.log")).expect("removed");
+    let store = TestDir::copy_of("small");
+    fs::remove_file(store.db_path("000010.log")).expect("removed");
     assert_output(run_dump(&store, "beach-walDump", "db"), 3, &["db/000010.log: it is missing"]);
 }
 
@@ -328,25 +337,25 @@ fn every_item_of_a_batch_is_shown() {
 /// The terminal view has no column for times, which these WALs do not record.
 #[test]
 fn the_terminal_view_shows_merges_column_families_and_transactions() {
-    let shown = |store: &StoreCopy, line: &str| {
-        let (status, out, _) = store.tool("beach-walDump", line, "");
-        assert!(!out.contains("UTC") && !out.contains("TTL"), "{out}");
-        (status, out.split_whitespace().collect::<Vec<_>>().join(" "))
+    let shown = |store: &TestDir, line: &str| {
+        let ran = store.tool_line("beach-walDump", line, "").expect(0);
+        assert!(!ran.out.contains("UTC") && !ran.out.contains("TTL"), "{}", ran.out);
+        ran.out.split_whitespace().collect::<Vec<_>>().join(" ")
     };
-    let store = StoreCopy::of("../rocksdb/families");
+    let store = TestDir::copy_of("../rocksdb/families");
     let parts = ["(WAL of RocksDB)", "1277 merge default m00001", "up to k00210", " blobs "];
-    assert_output(shown(&store, "--pretty db"), 0, &parts);
+    assert_contains(&shown(&store, "--pretty db"), &parts);
     let records = [batch(1, 2, "9 1 p v 0 q 10 tx"), batch(1, 0, "11 tx")];
-    fs::write(store.path("../it"), encode_wal(PLAIN, 0, &records)).expect("a file");
+    fs::write(store.path("it"), encode_wal(PLAIN, 0, &records)).expect("a file");
     let rows = "┌ begin │ put p v prepared │ del q prepared └ prepare tx \
         ─ commit tx as seqno 1 to 2 2 operations in 2 batches, no corruption.";
-    assert_output(shown(&store, "--pretty it"), 0, &[rows]);
+    assert_contains(&shown(&store, "--pretty it"), &[rows]);
 }
 
 /// The expected content is the same as `ldb manifest_dump` shows.
 #[test]
 fn the_manifests_of_the_fixtures_are_dumped() {
-    let store = StoreCopy::of("../rocksdb/families");
+    let store = TestDir::copy_of("../rocksdb/families");
     let parts = [
         "+ L0 table 20: 1757 bytes, seqno 406..465, \"b00000\" .. \"b00059\"",
         "- family 4",
@@ -356,12 +365,13 @@ fn the_manifests_of_the_fixtures_are_dumped() {
     ];
     assert_output(run_dump(&store, "beach-manifest", "db"), 0, &parts);
 
-    let (status, said) = run_dump(&store, "beach-manifest", "lsm --at 2 db/MANIFEST-000005");
-    assert!(status == 0 && said.contains("after edit 2,") && !said.contains("blobs"), "{said}");
-    assert_eq!(run_dump(&store, "beach-manifest", "--at 999 db").0, 2);
+    let ran = run_dump(&store, "beach-manifest", "lsm --at 2 db/MANIFEST-000005");
+    let said = ran.all_output();
+    assert!(ran.code == 0 && said.contains("after edit 2,") && !said.contains("blobs"), "{said}");
+    assert_eq!(run_dump(&store, "beach-manifest", "--at 999 db").code, 2);
 
     assert_output(
-        run_dump(&StoreCopy::of("../pebble"), "beach-manifest", "lsm"),
+        run_dump(&TestDir::copy_of("../pebble"), "beach-manifest", "lsm"),
         0,
         &["of Pebble", "logs count from 7"],
     );
@@ -372,7 +382,7 @@ fn the_manifests_of_the_fixtures_are_dumped() {
         (|it| it[20] ^= 5, ["BM004", "later edits could not be applied"]),
         (|it| it.truncate(112), ["BM011", "BM007"]),
     ] {
-        let store = StoreCopy::of("small");
+        let store = TestDir::copy_of("small");
         store.change("MANIFEST-000008", corrupt);
         assert_output(run_dump(&store, "beach-manifest", "db"), 3, &parts);
     }
@@ -392,15 +402,16 @@ fn every_edit_tag_is_applied_and_an_incomplete_group_is_ignored() {
         "200 1 202 300 1",
     ];
 
-    let (status, said) = run_dump_on_bytes("beach-manifest", "lsm", &manifest(&edits));
-    let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    let ran = run_dump_on_bytes("beach-manifest", "lsm", &manifest(&edits));
+    let said = ran.all_output().split_whitespace().collect::<Vec<_>>().join(" ");
     let version = "next file 20, last seqno 7 without 2 edits of a group that is not whole \
         family 0, default: order order, logs count from 4 level table size keys \
         L1 11 99 B \"c\" .. \"d\" L2 12 99 B \"e\" .. \"f\" L3 13 99 B \"g\" .. \"h\" \
         blob file 14: 5 values, 50 bytes; garbage: 1 value, 10 bytes \
         family 1, second: order other, logs count from 5 level table size keys L0 16 99 B \"i\" .. \"j\" \
         log 4 is synced up to 0x22 log 5 is tracked it: 9 edits, no corruption";
-    assert_output((status, said), 0, &[version]);
+    assert_contains(&said, &[version]);
+    assert_eq!(ran.code, 0, "{said}");
 
     for wrong in ["4 8", "4 8 300 5"] {
         let broken = manifest(&[&edits[..], &[wrong]].concat());
@@ -437,9 +448,10 @@ fn a_hundred_thousand_edits_leave_a_small_version() {
         ))
     };
     let bytes = encode_wal(PLAIN, 0, &(1..=100_000).map(edit).collect::<Vec<_>>());
-    let (status, said) = run_dump_on_bytes("beach-manifest", "lsm", &bytes);
+    let ran = run_dump_on_bytes("beach-manifest", "lsm", &bytes);
+    let said = ran.all_output();
     assert!(
-        status == 0 && said.lines().count() == 7 && said.contains("after edit 100000,"),
+        ran.code == 0 && said.lines().count() == 7 && said.contains("after edit 100000,"),
         "{said}"
     );
 }
@@ -485,8 +497,8 @@ fn an_excise_in_a_closed_wal_of_pebble_is_refused() {
 #[test]
 fn two_wals_with_the_same_sequence_numbers_are_corruption() {
     for (second_seqno, expected) in [(2, 0), (1, 3)] {
-        let store = StoreCopy::of("small");
-        for file in store.files().collect::<Vec<_>>() {
+        let store = TestDir::copy_of("small");
+        for file in store.db_files().collect::<Vec<_>>() {
             fs::remove_file(file).expect("a file");
         }
         let wal = |seqno| encode_wal(PLAIN, 0, &[batch(seqno, 1, "1 price low")]);
@@ -496,11 +508,11 @@ fn two_wals_with_the_same_sequence_numbers_are_corruption() {
             ("000003.log", wal(1)),
             ("000007.log", wal(second_seqno)),
         ] {
-            fs::write(store.path(name), bytes).expect("a file");
+            fs::write(store.db_path(name), bytes).expect("a file");
         }
 
         for command in ["check", "scan", "wal"] {
-            let (status, out, err) = store.beach(command);
+            let RunResult { code: status, out, err, .. } = store.beach_line(command);
             assert_eq!(status, expected, "{command}: {out}{err}");
             assert_eq!((out + &err).contains("two copies"), expected == 3, "{command}");
         }

@@ -6,18 +6,18 @@ use super::rocksdb::copy;
 fn columns_in_blob_files_are_read_and_named() {
     let store = copy("columns-in-blobs");
     assert_eq!(store.digest(""), (11, 0x0394_f825));
-    assert!(store.beach("scan").2.contains("8 keys (such as bio, name)"));
-    let found = store.beach("find --values user:00005").1;
+    assert!(store.beach_line("scan").err.contains("8 keys (such as bio, name)"));
+    let found = store.beach_line("find --values user:00005").out;
     assert!(found.contains("column bio: v4") && found.contains("column name: v937"), "{found}");
-    assert_eq!(store.beach("check").0, 0);
+    assert_eq!(store.beach_line("check").code, 0);
     store.change("000013.blob", |bytes| bytes[0x50] ^= 1);
-    assert_eq!(store.beach("check").0, 3);
+    assert_eq!(store.beach_line("check").code, 3);
 }
 
 #[test]
 fn the_terminal_views_decode_columns_and_blob_references() {
     let store = copy("columns-in-blobs");
-    let table = store.tool("beach-sstDump", "--pretty --entries db/000014.sst", "").1;
+    let table = store.tool_line("beach-sstDump", "--pretty --entries db/000014.sst", "").out;
     for text in [
         "(default)=v43, bio=v606, name=v703",
         "bio=(280 bytes in 000013.blob at 0x48)",
@@ -25,6 +25,6 @@ fn the_terminal_views_decode_columns_and_blob_references() {
     ] {
         assert!(table.contains(text), "{text}: {table}");
     }
-    let wal = store.tool("beach-walDump", "--pretty db/000018.log", "").1;
+    let wal = store.tool_line("beach-walDump", "--pretty db/000018.log", "").out;
     assert!(wal.contains("bio=v116, name=v392"), "{wal}");
 }

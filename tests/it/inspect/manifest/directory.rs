@@ -9,8 +9,9 @@ use beachdb::inspect::{Code, Finding};
 use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Options};
 
-use super::super::stores::{Beach, MANIFEST};
+use super::super::stores::MANIFEST;
 use super::{on_disk, store_with_history, store_with_history_seeded};
+use crate::support::TestDir;
 
 fn directory_findings(dir: &Path) -> Vec<Finding> {
     let view = StoreView::take(&OsVfs, dir).expect("a view");
@@ -30,15 +31,15 @@ fn codes(dir: &Path) -> Vec<(Code, String)> {
 /// Closed stores with and without older manifests, and a checkpoint, have no findings.
 #[test]
 fn a_healthy_directory_has_no_findings() {
-    let beach = Beach::busy();
-    assert_eq!(codes(&beach.store()), []);
-    let copy = beach.home().join("copy");
-    Db::open(beach.store()).expect("open").checkpoint(&copy).expect("a checkpoint");
+    let beach = TestDir::busy();
+    assert_eq!(codes(&beach.db()), []);
+    let copy = beach.path("copy");
+    Db::open(beach.db()).expect("open").checkpoint(&copy).expect("a checkpoint");
     assert_eq!(codes(&copy), []);
     let beach = on_disk(&store_with_history(30, 4 << 10));
     assert!(beach.names("MANIFEST").len() > 2);
-    assert_eq!(codes(&beach.store()), []);
-    let ran = beach.run(MANIFEST, &["check", "sand", "--json"]);
+    assert_eq!(codes(&beach.db()), []);
+    let ran = beach.tool(MANIFEST, &["check", "sand", "--json"]);
     assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{}", ran.out);
     ran.assert_valid("manifest-check");
     assert_eq!(ran.of_kind("finding").len(), 0);
@@ -48,8 +49,8 @@ fn a_healthy_directory_has_no_findings() {
 /// directory.
 #[test]
 fn files_that_are_not_in_the_manifest_are_reported() {
-    let beach = Beach::busy();
-    let other = Beach::wal_of(30);
+    let beach = TestDir::busy();
+    let other = TestDir::wal_of(30);
     let table = &beach.names(".sst")[0];
     let wal = &other.names(".wal")[0];
 
@@ -58,38 +59,38 @@ fn files_that_are_not_in_the_manifest_are_reported() {
         (Code::Leftover, "CHECKPOINT.tmp", Vec::new()),
         (Code::UnknownFile, "notes.txt", b"hello".to_vec()),
         (Code::UnknownFile, "7.sst", b"hello".to_vec()),
-        (Code::Orphan, "000900.sst", fs::read(beach.path(table)).expect("a table")),
+        (Code::Orphan, "000900.sst", fs::read(beach.db_path(table)).expect("a table")),
         (Code::Orphan, "000901.sst", b"half a tab".to_vec()),
         (Code::Orphan, "000902.wal", Vec::new()),
         (Code::Orphan, "MANIFEST-000903", Vec::new()),
-        (Code::FileOfAnotherStore, "000904.wal", fs::read(other.path(wal)).expect("a log")),
+        (Code::FileOfAnotherStore, "000904.wal", fs::read(other.db_path(wal)).expect("a log")),
     ] {
-        fs::write(beach.path(name), bytes).expect("a file");
-        assert_eq!(codes(&beach.store()), [(code, name.to_owned())]);
+        fs::write(beach.db_path(name), bytes).expect("a file");
+        assert_eq!(codes(&beach.db()), [(code, name.to_owned())]);
 
-        let ran = beach.run(MANIFEST, &["check", "sand"]);
+        let ran = beach.tool(MANIFEST, &["check", "sand"]);
         let is_corruption = code == Code::FileOfAnotherStore;
         assert_eq!(ran.code, if is_corruption { 3 } else { 0 }, "{name}: {}", ran.out);
         assert!(ran.out.contains(code.id()) && ran.out.contains(name), "{}", ran.out);
 
-        fs::remove_file(beach.path(name)).expect("remove");
+        fs::remove_file(beach.db_path(name)).expect("remove");
     }
 }
 
 /// When the engine opens the store, it removes exactly the files reported as orphans or leftovers.
 #[test]
 fn orphans_are_what_the_next_writer_removes() {
-    let beach = Beach::busy();
+    let beach = TestDir::busy();
     for name in ["000900.sst", "CURRENT.tmp", "CHECKPOINT.tmp", "MANIFEST-000903", "notes.txt"] {
-        fs::write(beach.path(name), "").expect("a file");
+        fs::write(beach.db_path(name), "").expect("a file");
     }
     let swept = |code: &Code| matches!(code, Code::Orphan | Code::Leftover);
     let (swept, stays): (Vec<_>, Vec<_>) =
-        codes(&beach.store()).into_iter().partition(|(code, _)| swept(code));
+        codes(&beach.db()).into_iter().partition(|(code, _)| swept(code));
     assert_eq!((swept.len(), stays.len()), (4, 1));
-    Db::open(beach.store()).expect("open").close().expect("close");
-    assert!(swept.iter().all(|(_, name)| !beach.path(name).exists()));
-    assert!(stays.iter().all(|(_, name)| beach.path(name).exists()));
+    Db::open(beach.db()).expect("open").close().expect("close");
+    assert!(swept.iter().all(|(_, name)| !beach.db_path(name).exists()));
+    assert!(stays.iter().all(|(_, name)| beach.db_path(name).exists()));
 }
 
 /// A file of the manifest is missing, truncated, extended or replaced. The finding has its name.
@@ -110,25 +111,25 @@ fn files_that_do_not_match_the_manifest_are_reported() {
             0..=3 => beach.names(".sst")[0].clone(),
             _ => beach.names(".wal").last().expect("a log").clone(),
         };
-        let path = beach.path(&name);
+        let path = beach.db_path(&name);
 
         match change {
             0 | 4 => fs::remove_file(path).expect("remove"),
-            1 => beach.corruption(&name, |bytes| bytes.truncate(bytes.len() - 1)),
-            2 => beach.corruption(&name, |bytes| bytes.push(0)),
+            1 => beach.change(&name, |bytes| bytes.truncate(bytes.len() - 1)),
+            2 => beach.change(&name, |bytes| bytes.push(0)),
             3 => {
                 // This SSTable has the same size, and differs only in its ids.
                 let bytes = fs::read(&path).expect("a table");
-                let same = fs::read(other.path(&name)).expect("its twin");
+                let same = fs::read(other.db_path(&name)).expect("its twin");
                 assert_eq!(bytes.len(), same.len());
                 fs::write(&path, same).expect("a table");
             }
-            5 => drop(fs::copy(other.path(&name), &path).expect("a copy")),
-            _ => beach.corruption(&name, |bytes| bytes.truncate(bytes.len() - 1)),
+            5 => drop(fs::copy(other.db_path(&name), &path).expect("a copy")),
+            _ => beach.change(&name, |bytes| bytes.truncate(bytes.len() - 1)),
         }
 
-        assert!(codes(&beach.store()).contains(&(code, name.clone())), "{change}: {name}");
-        assert_eq!(beach.run(MANIFEST, &["check", "sand"]).code, 3, "{change}");
+        assert!(codes(&beach.db()).contains(&(code, name.clone())), "{change}: {name}");
+        assert_eq!(beach.tool(MANIFEST, &["check", "sand"]).code, 3, "{change}");
     }
 }
 
@@ -137,12 +138,12 @@ fn files_that_do_not_match_the_manifest_are_reported() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_concurrent_writer_causes_no_corruption_report() {
-    let beach = Beach::new();
+    let beach = TestDir::sand();
     let options = Options::new().memtable_size(4 << 10).table_size(4 << 10).manifest_size(4 << 10);
-    let db = options.open(beach.store()).expect("open");
+    let db = options.open(beach.db()).expect("open");
     let done = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let (db, done, store) = (&db, &done, beach.store());
+        let (db, done, store) = (&db, &done, beach.db());
         scope.spawn(move || {
             for n in 0..30_000u32 {
                 db.put(format!("key{:05}", n * 7919 % 10_007), "sand".repeat(10)).expect("put");

@@ -6,16 +6,16 @@ use std::{env, fs};
 
 use serde_json::{Value, json};
 
-use super::super::stores::{BEACH, Beach, MANIFEST};
+use super::super::stores::MANIFEST;
 use super::{on_disk, store_with_history};
 use crate::server::web_ui::visit;
-use crate::support::noise;
+use crate::support::{BEACH, TestDir, noise};
 
-fn page_of(beach: &Beach) -> PathBuf {
-    let ran = beach.run(MANIFEST, &["html", "sand", "-o", "sand.html", "--json"]);
+fn page_of(beach: &TestDir) -> PathBuf {
+    let ran = beach.tool(MANIFEST, &["html", "sand", "-o", "sand.html", "--json"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
     ran.assert_valid("manifest-html");
-    let page = beach.home().join("sand.html");
+    let page = beach.path("sand.html");
     assert_eq!(ran.of_kind("summary")[0]["bytes"], fs::metadata(&page).expect("the page").len());
     page
 }
@@ -25,12 +25,12 @@ fn page_of(beach: &Beach) -> PathBuf {
 fn the_page_plays_in_a_browser() {
     let beach = on_disk(&store_with_history(60, 8 << 10));
     let page = page_of(&beach);
-    let Some(report) = visit("film", &format!("file://{}", page.display()), beach.home()) else {
+    let Some(report) = visit("film", &format!("file://{}", page.display()), beach.root()) else {
         return;
     };
     let labels: Vec<&str> =
         report["levels"].as_array().expect("labels").iter().filter_map(|it| it.as_str()).collect();
-    let levels = beach.run(MANIFEST, &["lsm", "sand", "--json"]).of_kind("level");
+    let levels = beach.tool(MANIFEST, &["lsm", "sand", "--json"]).of_kind("level");
     assert!(!levels.is_empty());
     for level in levels {
         let (level, tables) = (&level["level"], level["tables"].as_u64().expect("a count"));
@@ -41,8 +41,8 @@ fn the_page_plays_in_a_browser() {
 
 /// Steps through all edits of the store's page, and returns the report. No picture may have two
 /// overlapping SSTables in one sorted run, or name its edit in two ways.
-fn step_through_edits(beach: &Beach) -> Option<Value> {
-    let report = visit("edits", &format!("file://{}", page_of(beach).display()), beach.home())?;
+fn step_through_edits(beach: &TestDir) -> Option<Value> {
+    let report = visit("edits", &format!("file://{}", page_of(beach).display()), beach.root())?;
     assert_eq!(report["faults"], json!([]));
     Some(report)
 }
@@ -59,20 +59,20 @@ fn the_sstables_of_a_sorted_run_never_overlap() {
 /// L0, which gives the older data the higher file number.
 #[test]
 fn l0_is_drawn_by_age_and_keyspaces_by_name() {
-    let beach = Beach::new();
+    let beach = TestDir::sand();
     let run = |words: &[&str]| {
-        let ran = beach.run(BEACH, &[&["--db", "sand"], words].concat());
+        let ran = beach.tool(BEACH, &[&["--db", "sand"], words].concat());
         assert_eq!(ran.code, 0, "{}", ran.err);
     };
     let row = |number| format!("k{number:05}\t{}\n", hex::encode(noise(number, 800)));
     for count in [3000, 2500] {
         let rows: String = (1..=count).map(row).collect();
-        fs::write(beach.home().join("rows.tsv"), rows).expect("the rows");
+        fs::write(beach.path("rows.tsv"), rows).expect("the rows");
         run(&["load", "--in", "files", "rows.tsv"]);
         run(&["flush"]);
     }
 
-    let tables = beach.run(BEACH, &["--db", "sand", "lsm", "--json"]).of_kind("table");
+    let tables = beach.tool(BEACH, &["--db", "sand", "lsm", "--json"]).of_kind("table");
     let in_l0 = tables.iter().filter(|table| table["level"] == 0);
     let newest_first: Vec<_> = in_l0.filter_map(|table| table["number"].as_u64()).collect();
     assert!(newest_first[0] < newest_first[1], "no SSTable was rewritten: {newest_first:?}");
@@ -85,8 +85,8 @@ fn l0_is_drawn_by_age_and_keyspaces_by_name() {
 /// The final tree has one SSTable, whose two ends do not show where the data of the earlier ones lies.
 #[test]
 fn equal_sstables_of_the_history_get_equal_widths() {
-    let beach = Beach::new();
-    let db = beachdb::Db::open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = beachdb::Db::open(beach.db()).expect("open");
     for prefix in ["order", "product", "user"] {
         let mut batch = beachdb::WriteBatch::new();
         for number in 0..2000 {
@@ -114,8 +114,8 @@ fn equal_sstables_of_the_history_get_equal_widths() {
 /// large, and its script runs.
 #[test]
 fn any_key_fits_into_the_page() {
-    let beach = Beach::new();
-    let db = beachdb::Db::open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = beachdb::Db::open(beach.db()).expect("open");
     for key in [&b"</script><script>window.x=1</script>"[..], b"\xff\x00\xfe", b"<!--", b"@DATA@"] {
         db.put(key, "x").expect("put");
         db.flush().expect("flush");
@@ -127,15 +127,15 @@ fn any_key_fits_into_the_page() {
     let text = fs::read_to_string(&page).expect("UTF-8");
     assert!(text.len() < 216 << 10, "{}", text.len());
     assert_eq!(text.matches("</script>").count(), 2);
-    let twice = beach.run(MANIFEST, &["html", "sand"]);
+    let twice = beach.tool(MANIFEST, &["html", "sand"]);
     assert_eq!(twice.out, text, "standard output has the same page");
-    let again = beach.run(MANIFEST, &["html", "sand", "-o", "sand.html"]);
+    let again = beach.tool(MANIFEST, &["html", "sand", "-o", "sand.html"]);
     assert_eq!(again.code, 0, "an earlier page is replaced: {}", again.err);
-    let current = fs::read(beach.path("CURRENT")).expect("CURRENT");
-    let refused = beach.run(MANIFEST, &["html", "sand", "-o", "sand/CURRENT"]);
+    let current = fs::read(beach.db_path("CURRENT")).expect("CURRENT");
+    let refused = beach.tool(MANIFEST, &["html", "sand", "-o", "sand/CURRENT"]);
     assert_eq!(refused.code, 2, "no other file is: {}", refused.err);
-    assert_eq!(fs::read(beach.path("CURRENT")).expect("CURRENT"), current);
-    visit("film", &format!("file://{}", page.display()), beach.home());
+    assert_eq!(fs::read(beach.db_path("CURRENT")).expect("CURRENT"), current);
+    visit("film", &format!("file://{}", page.display()), beach.root());
 }
 
 /// Prints how fast the page is for a history of `BEACH_EDITS` edits.
@@ -152,11 +152,11 @@ fn a_long_history_does_not_stall() {
         [&["lsm", "sand"][..], &["summarize", "sand"], &["check", "sand"], &["file", "7", "sand"]]
     {
         let began = std::time::Instant::now();
-        assert!(beach.run(MANIFEST, words).code < 2);
+        assert!(beach.tool(MANIFEST, words).code < 2);
         println!("{}: {:?}", words[0], began.elapsed());
     }
     println!("page: {} bytes", fs::metadata(&page).expect("the page").len());
     let began = std::time::Instant::now();
-    let report = visit("film", &format!("file://{}", page.display()), beach.home());
+    let report = visit("film", &format!("file://{}", page.display()), beach.root());
     println!("{:?}: {report:?}", began.elapsed());
 }

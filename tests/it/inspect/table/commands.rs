@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 use beachdb::inspect::Compression;
 
 use super::builders::{read, small};
-use crate::inspect::stores::{Beach, SST, ToolOutput};
-use crate::support::by_tier;
+use crate::inspect::stores::SST;
+use crate::support::{RunResult, TestDir, by_tier};
 
 /// Writes `bytes` to the file `t.sst` in a new temporary directory.
-fn dir_with_table(bytes: &[u8]) -> Beach {
-    let beach = Beach::new();
-    fs::write(beach.home().join("t.sst"), bytes).expect("a file");
+fn dir_with_table(bytes: &[u8]) -> TestDir {
+    let beach = TestDir::sand();
+    fs::write(beach.path("t.sst"), bytes).expect("a file");
     beach
 }
 
-fn json(beach: &Beach, words: &[&str], schema: &str) -> ToolOutput {
-    let ran = beach.run(SST, &[words, &["--json"]].concat());
+fn json(beach: &TestDir, words: &[&str], schema: &str) -> RunResult {
+    let ran = beach.tool(SST, &[words, &["--json"]].concat());
     ran.assert_valid(schema);
     ran
 }
@@ -38,7 +38,7 @@ fn get_reports_the_filter_result_and_the_versions() {
     // The value is at the reported offset.
     let at = versions[1]["offset"].as_u64().expect("an offset") as usize;
     assert_eq!(&bytes[at..at + 5], b"older");
-    let text = beach.run(SST, &["get", "t.sst", "shore:004"]);
+    let text = beach.tool(SST, &["get", "t.sst", "shore:004"]);
     assert!(text.code == 0 && text.out.contains("#104,DEL"), "{}", text.out);
 
     let (mut negatives, mut passes) = (0, 0);
@@ -64,8 +64,8 @@ fn get_reports_the_filter_result_and_the_versions() {
     let blocked = json(&beach, &["get", "t.sst", "shore:003"], "sstDump-get");
     assert_eq!((blocked.code, blocked.of_kind("finding").len()), (3, 1));
     assert_eq!(json(&beach, &["get", "t.sst", "zebra"], "sstDump-get").code, 1);
-    assert_eq!(beach.run(SST, &["get", "t.sst"]).code, 2);
-    assert_eq!(beach.run(SST, &["get", "nowhere.sst", "k"]).code, 5);
+    assert_eq!(beach.tool(SST, &["get", "t.sst"]).code, 2);
+    assert_eq!(beach.tool(SST, &["get", "nowhere.sst", "k"]).code, 5);
 }
 
 /// Looks up the first and last byte of each part, a hexadecimal offset, and an offset past the end.
@@ -82,11 +82,11 @@ fn at_names_part_field_and_key() {
                 assert_eq!(place.1["byte"], bytes[offset as usize]);
             }
         }
-        let text = beach.run(SST, &["at", "t.sst", "0x10"]);
+        let text = beach.tool(SST, &["at", "t.sst", "0x10"]);
         assert!(text.code == 0 && text.out.contains("part   data block 0"), "{}", text.out);
     }
     let beach = dir_with_table(&small(Compression::None));
-    assert_eq!(beach.run(SST, &["at", "t.sst", "99999"]).code, 2);
+    assert_eq!(beach.tool(SST, &["at", "t.sst", "99999"]).code, 2);
     let entry = (0..200).find_map(|offset| {
         let place = json(&beach, &["at", "t.sst", &offset.to_string()], "sstDump-at");
         let byte = place.of_kind("byte").remove(0);
@@ -120,7 +120,7 @@ fn layout_and_hex_show_every_byte() {
             let digits: String = plain.map(|region| region["hex"].as_str().expect("hex")).collect();
             assert_eq!(digits, hex::encode(&bytes[part.offset as usize..part.end as usize]));
 
-            let text = beach.run(SST, &["--block", name, "--hex", "t.sst"]);
+            let text = beach.tool(SST, &["--block", name, "--hex", "t.sst"]);
             assert!(
                 text.out.contains("checksum ok") && text.out.lines().count() > 4,
                 "{}",
@@ -128,15 +128,15 @@ fn layout_and_hex_show_every_byte() {
             );
         }
 
-        assert_eq!(beach.run(SST, &["--block", "99", "t.sst"]).code, 1);
-        assert_eq!(beach.run(SST, &["--block", "x", "t.sst"]).code, 2);
+        assert_eq!(beach.tool(SST, &["--block", "99", "t.sst"]).code, 1);
+        assert_eq!(beach.tool(SST, &["--block", "x", "t.sst"]).code, 2);
     }
 }
 
 /// The counts by prefix and the counts by key size each add up to the number of entries.
 #[test]
 fn a_histogram_counts_every_entry() {
-    let beach = Beach::busy();
+    let beach = TestDir::busy();
     let ran = json(&beach, &["histogram", "--prefix", "4", "sand"], "sstDump-histogram");
     assert_eq!(ran.code, 0, "{}", ran.err);
     let entries = ran.of_kind("summary")[0]["entries"].as_u64().expect("a count");
@@ -147,7 +147,7 @@ fn a_histogram_counts_every_entry() {
     let mut keys = ran.of_kind("bucket");
     keys.retain(|bucket| bucket["of"] == "key_size");
     assert_eq!(sum(keys), entries);
-    let text = beach.run(SST, &["histogram", "sand"]);
+    let text = beach.tool(SST, &["histogram", "sand"]);
     assert!(text.out.contains("value sizes in bytes") && text.out.contains("####"), "{}", text.out);
 }
 
@@ -158,8 +158,8 @@ fn the_exit_statuses_of_doctor_are_as_documented() {
     let bytes = small(Compression::None);
     let sound = dir_with_table(&bytes);
     let healthy = json(&sound, &["doctor", "t.sst", "--write-fixed", "c.sst"], "sstDump-doctor");
-    assert_eq!((healthy.code, sound.home().join("c.sst").exists()), (0, false));
-    assert!(sound.run(SST, &["doctor", "t.sst"]).out.contains("nothing to do"));
+    assert_eq!((healthy.code, sound.path("c.sst").exists()), (0, false));
+    assert!(sound.tool(SST, &["doctor", "t.sst"]).out.contains("nothing to do"));
 
     let mut flipped = bytes.clone();
     flipped[40] ^= 8;
@@ -167,11 +167,11 @@ fn the_exit_statuses_of_doctor_are_as_documented() {
     assert_eq!(json(&beach, &["doctor", "t.sst"], "sstDump-doctor").code, 3);
     let fixed = json(&beach, &["doctor", "t.sst", "--write-fixed", "c.sst"], "sstDump-doctor");
     assert_eq!(fixed.code, 0, "{}", fixed.err);
-    assert_eq!(fs::read(beach.home().join("c.sst")).expect("the copy"), bytes);
-    assert_eq!(fs::read(beach.home().join("t.sst")).expect("the table"), flipped);
-    let again = beach.run(SST, &["doctor", "t.sst", "--write-fixed", "c.sst"]);
+    assert_eq!(fs::read(beach.path("c.sst")).expect("the copy"), bytes);
+    assert_eq!(fs::read(beach.path("t.sst")).expect("the table"), flipped);
+    let again = beach.tool(SST, &["doctor", "t.sst", "--write-fixed", "c.sst"]);
     assert_eq!(again.code, 2, "it would overwrite: {}", again.err);
-    assert_eq!(beach.run(SST, &["doctor", "t.sst", "t.sst", "--write-fixed", "d.sst"]).code, 2);
+    assert_eq!(beach.tool(SST, &["doctor", "t.sst", "t.sst", "--write-fixed", "d.sst"]).code, 2);
 
     let lost = read(&bytes).expect("a reading").parts[2].offset as usize;
     flipped[lost..lost + 2].fill(0x5a);
@@ -179,20 +179,20 @@ fn the_exit_statuses_of_doctor_are_as_documented() {
     let partly = json(&beach, &["doctor", "t.sst", "--write-fixed", "c.sst"], "sstDump-doctor");
     assert_eq!(partly.code, 6, "{}", partly.err);
     assert_eq!(partly.of_kind("summary")[0]["left"], 1);
-    assert_eq!(beach.run(SST, &["c.sst"]).code, 3);
-    let nothing = beach.run(SST, &["doctor", "c.sst", "--write-fixed", "d.sst"]);
-    assert_eq!((nothing.code, beach.home().join("d.sst").exists()), (3, false));
+    assert_eq!(beach.tool(SST, &["c.sst"]).code, 3);
+    let nothing = beach.tool(SST, &["doctor", "c.sst", "--write-fixed", "d.sst"]);
+    assert_eq!((nothing.code, beach.path("d.sst").exists()), (3, false));
 }
 
 /// The dump of a store's SSTables, intact or corrupt, matches its schema. Findings include the
 /// level and the key range.
 #[test]
 fn the_dump_matches_its_schema() {
-    let beach = Beach::busy();
+    let beach = TestDir::busy();
     let sound = json(&beach, &["--entries", "sand"], "sstDump");
     assert_eq!((sound.code, sound.of_kind("finding").len()), (0, 0));
     for name in beach.names(".sst") {
-        beach.corruption(&name, |bytes| {
+        beach.change(&name, |bytes| {
             bytes[20] ^= 0x11;
             let filter = bytes.len() - 64 + 40;
             bytes[filter] ^= 1;
@@ -267,13 +267,13 @@ fn the_output_for_corrupt_tables_matches_the_golden_files() {
             fs::write(path("sst"), &bytes).expect("the table");
         }
 
-        let beach = Beach::new();
+        let beach = TestDir::sand();
         let file = format!("{name}.sst");
-        fs::copy(path("sst"), beach.home().join(&file)).expect("a file");
+        fs::copy(path("sst"), beach.root().join(&file)).expect("a file");
 
         let mut text = String::new();
         for words in [&["--entries", &file][..], &["doctor", &file]] {
-            let ran = beach.run(SST, words);
+            let ran = beach.tool(SST, words);
             let (out, err) = (&ran.out, &ran.err);
             text +=
                 &format!("$ beach-sstDump {}\n{out}{err}exit {}\n\n", words.join(" "), ran.code);

@@ -7,35 +7,31 @@ use std::path::{Path, PathBuf};
 use beachdb::inspect::Compression;
 
 use super::builders::{read, small, table};
-use crate::inspect::stores::{Beach, SST, ToolOutput};
-use crate::support::process::Command;
+use crate::inspect::stores::SST;
+use crate::support::{RunResult, TestDir};
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
 }
 
 /// Runs the tool at 80 columns. An empty `beach_db` counts as unset.
-fn run(beach: &Beach, beach_db: &str, words: &[&str]) -> ToolOutput {
-    let mut command = Command::new(SST);
-    command.current_dir(beach.home()).env("COLUMNS", "80").env("BEACH_DB", beach_db);
-    let output = command.args(words).output().expect("it runs");
-    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
-    let code = output.status.code().expect("an exit");
-    ToolOutput { code, out: text(&output.stdout), err: text(&output.stderr) }
+fn run(beach: &TestDir, beach_db: &str, words: &[&str]) -> RunResult {
+    let mut command = beach.command(SST);
+    RunResult::of_text(command.env("COLUMNS", "80").env("BEACH_DB", beach_db).args(words))
 }
 
 /// Returns the terminal view of a path. Checks that the view fits 80 columns, and that its exit
 /// status is that of the physical view.
-fn pretty(beach: &Beach, path: &str) -> ToolOutput {
+fn pretty(beach: &TestDir, path: &str) -> RunResult {
     let ran = run(beach, "", &["--pretty", path]);
     assert!(ran.out.lines().all(|line| line.chars().count() <= 80), "{}", ran.out);
     assert_eq!(ran.code, run(beach, "", &["--physical", path]).code, "{path}: {}", ran.err);
     ran
 }
 
-fn pretty_file(bytes: &[u8]) -> ToolOutput {
-    let beach = Beach::new();
-    fs::write(beach.home().join("t.sst"), bytes).expect("a file");
+fn pretty_file(bytes: &[u8]) -> RunResult {
+    let beach = TestDir::sand();
+    fs::write(beach.path("t.sst"), bytes).expect("a file");
     pretty(&beach, "t.sst")
 }
 
@@ -88,12 +84,12 @@ fn the_first_findings_are_shown_and_the_others_are_counted() {
 
 #[test]
 fn a_store_has_one_row_for_each_sstable_and_a_total() {
-    let beach = Beach::busy();
+    let beach = TestDir::busy();
     let names = beach.names(".sst");
     let ran = pretty(&beach, "sand");
     assert_eq!(ran.out.matches(".sst").count(), names.len(), "{}", ran.out);
     assert_has(&ran.out, &["tombstones  first key", &format!("total: {} SSTable", names.len())]);
-    beach.corruption(&names[0], |bytes| bytes[20] ^= 0x11);
+    beach.change(&names[0], |bytes| bytes[20] ^= 0x11);
     let ran = pretty(&beach, "sand");
     assert_eq!(ran.code, 3);
     assert_has(&ran.out, &["corruption BT005 at offset 0x0"]);
@@ -101,9 +97,9 @@ fn a_store_has_one_row_for_each_sstable_and_a_total() {
 
 #[test]
 fn keyspaces_appear_by_name() {
-    let beach = Beach::new();
+    let beach = TestDir::sand();
     for words in [&["put", "--in", "users", "ada", "1"][..], &["flush"]] {
-        assert_eq!(beach.run("beach", &[words, &["--db", "sand"]].concat()).code, 0);
+        assert_eq!(beach.tool("beach", &[words, &["--db", "sand"]].concat()).code, 0);
     }
     let ran = pretty(&beach, &format!("sand/{}", beach.names(".sst")[0]));
     assert_has(&ran.out, &["[users] ada", "flush into L0, job "]);
@@ -111,7 +107,7 @@ fn keyspaces_appear_by_name() {
 
 #[test]
 fn a_store_without_sstables_names_beach_flush() {
-    let beach = Beach::wal_of(1);
+    let beach = TestDir::wal_of(1);
     assert_has(&pretty(&beach, "sand").out, &["has no SSTables", "beach flush"]);
     let piped = run(&beach, "", &["sand"]);
     assert_eq!((piped.code, piped.out.as_str()), (0, ""));
@@ -136,13 +132,13 @@ fn foreign_sstables_and_stores_have_the_same_view() {
     let corrupt = pretty_file(&bytes);
     assert_eq!(corrupt.code, 3);
     assert_has(&corrupt.out, &["at offset 0x0"]);
-    let store = pretty(&Beach::new(), &fixture("rocksdb/base").to_string_lossy());
+    let store = pretty(&TestDir::sand(), &fixture("rocksdb/base").to_string_lossy());
     assert_has(&store.out, &["tombstones  first key", "total: "]);
 }
 
 #[test]
 fn the_db_option_and_the_environment_replace_the_path() {
-    let beach = Beach::busy();
+    let beach = TestDir::busy();
     for command in [&[][..], &["histogram"], &["doctor"]] {
         let expected = run(&beach, "", &[command, &["sand"]].concat()).out;
         assert!(!expected.is_empty());

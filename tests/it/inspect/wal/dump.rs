@@ -1,9 +1,10 @@
 //! Filtering the records of a WAL dump, and explaining a single byte with `at`.
 
-use crate::inspect::stores::{Beach, WAL};
+use crate::inspect::stores::WAL;
+use crate::support::TestDir;
 
 /// Returns the relative path of the store's WAL, to be passed to the tool.
-fn wal(beach: &Beach) -> String {
+fn wal(beach: &TestDir) -> String {
     format!("sand/{}", beach.names(".wal").remove(0))
 }
 
@@ -11,13 +12,13 @@ fn wal(beach: &Beach) -> String {
 /// and the requested records, and nothing else.
 #[test]
 fn a_filter_hides_records_and_never_corruption() {
-    let beach = Beach::wal_of(200);
+    let beach = TestDir::wal_of(200);
     let wal = wal(&beach);
-    let all = beach.run(WAL, &["--json", &wal]);
+    let all = beach.tool(WAL, &["--json", &wal]);
     let at = all.of_kind("frame")[60]["offset"].as_u64().expect("an offset");
-    beach.corruption(&beach.names(".wal")[0], |bytes| bytes[at as usize + 30] ^= 0x11);
+    beach.change(&beach.names(".wal")[0], |bytes| bytes[at as usize + 30] ^= 0x11);
 
-    let late = beach.run(WAL, &["--json", "--ops", "--from-seq", "150", &wal]);
+    let late = beach.tool(WAL, &["--json", "--ops", "--from-seq", "150", &wal]);
     assert_eq!(late.code, 3);
     late.assert_valid("wal");
     let seqnos: Vec<u64> =
@@ -28,25 +29,25 @@ fn a_filter_hides_records_and_never_corruption() {
     assert_eq!((&summary["shown"], &summary["batches"]), (&51.into(), &199.into()));
 
     let keyed =
-        beach.run(WAL, &["--json", "--ops", "--enc", "hex", "--key", "6b65793030313030", &wal]);
+        beach.tool(WAL, &["--json", "--ops", "--enc", "hex", "--key", "6b65793030313030", &wal]);
     assert_eq!(keyed.code, 3);
     keyed.assert_valid("wal");
     let ops = keyed.of_kind("op");
     assert_eq!((ops.len(), &ops[0]["key"], &ops[0]["seqno"]), (1, &"key00100".into(), &101.into()));
     assert_eq!((keyed.of_kind("frame").len(), keyed.of_kind("hole").len()), (1, 1));
 
-    let nothing = beach.run(WAL, &["--key", "absent", &wal]);
+    let nothing = beach.tool(WAL, &["--key", "absent", &wal]);
     assert_eq!(nothing.code, 3);
     assert!(!nothing.out.contains(" batch ok"), "{}", nothing.out);
     assert!(nothing.out.contains("CORRUPT BW004"), "{}", nothing.out);
-    assert_eq!(beach.run(WAL, &["--enc", "hex", "--key", "xyz", &wal]).code, 2);
+    assert_eq!(beach.tool(WAL, &["--enc", "hex", "--key", "xyz", &wal]).code, 2);
 }
 
 /// With `--key`, the other operations of a matching batch are not listed.
 #[test]
 fn a_key_filter_lists_only_the_matching_operations_of_a_batch() {
-    let beach = Beach::busy();
-    let ran = beach.run(WAL, &["--ops", "--key", "tide", "sand"]);
+    let beach = TestDir::busy();
+    let ran = beach.tool(WAL, &["--ops", "--key", "tide", "sand"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
     let ops: Vec<&str> = ran.out.lines().filter(|line| line.starts_with("    ")).collect();
     assert_eq!(ops.len(), 2, "{}", ran.out);
@@ -56,15 +57,15 @@ fn a_key_filter_lists_only_the_matching_operations_of_a_batch() {
 /// The first record of the oldest WAL is lost. Its sequence number is derived from the manifest.
 #[test]
 fn a_lost_first_record_is_identified_from_the_manifest() {
-    let beach = Beach::wal_of(9);
-    beach.corruption(&beach.names(".wal")[0], |bytes| bytes[0xa0 + 30] ^= 0x11);
-    let ran = beach.run(WAL, &["--json", "sand"]);
+    let beach = TestDir::wal_of(9);
+    beach.change(&beach.names(".wal")[0], |bytes| bytes[0xa0 + 30] ^= 0x11);
+    let ran = beach.tool(WAL, &["--json", "sand"]);
     let hole = ran.of_kind("hole").remove(0);
     assert_eq!((&hole["seqno_before"], &hole["ops_missing"]), (&0.into(), &1.into()), "{hole}");
-    assert_eq!(beach.run(WAL, &["--json", &wal(&beach)]).of_kind("hole"), [hole]);
+    assert_eq!(beach.tool(WAL, &["--json", &wal(&beach)]).of_kind("hole"), [hole]);
 
-    std::fs::rename(beach.home().join(wal(&beach)), beach.home().join("alone")).expect("a move");
-    let alone = beach.run(WAL, &["--json", "alone"]);
+    std::fs::rename(beach.root().join(wal(&beach)), beach.path("alone")).expect("a move");
+    let alone = beach.tool(WAL, &["--json", "alone"]);
     let hole = alone.of_kind("hole").remove(0);
     assert_eq!((&hole["seqno_before"], &hole["seqno_after"]), (&().into(), &2.into()), "{hole}");
 }
@@ -73,9 +74,9 @@ fn a_lost_first_record_is_identified_from_the_manifest() {
 /// byte.
 #[test]
 fn a_byte_is_explained() {
-    let beach = Beach::wal_of(9);
+    let beach = TestDir::wal_of(9);
     let wal = wal(&beach);
-    let key = beach.run(WAL, &["at", &wal, "0xc8"]);
+    let key = beach.tool(WAL, &["at", &wal, "0xc8"]);
     assert_eq!(key.code, 0, "{}", key.err);
     assert_eq!(
         key.out,
@@ -83,28 +84,28 @@ fn a_byte_is_explained() {
             "{wal}@0xc8: batch frame at 0xa0: key of #1 = \"key00000\" (field, 8 bytes from 0xc7)\n"
         )
     );
-    let json = beach.run(WAL, &["at", &wal, "200", "--json"]);
+    let json = beach.tool(WAL, &["at", &wal, "200", "--json"]);
     json.assert_valid("at");
     assert_eq!(json.of_kind("region")[0]["name"], "key of #1");
 
-    let behind = beach.run(WAL, &["at", &wal, "99999999", "--json"]);
+    let behind = beach.tool(WAL, &["at", &wal, "99999999", "--json"]);
     assert_eq!(behind.code, 1);
     behind.assert_valid("at");
     assert!(behind.err.contains("bytes"), "{}", behind.err);
 
-    beach.corruption(&beach.names(".wal")[0], |bytes| bytes[0xc8] ^= 0x11);
-    let corrupt = beach.run(WAL, &["at", &wal, "0xc8"]);
+    beach.change(&beach.names(".wal")[0], |bytes| bytes[0xc8] ^= 0x11);
+    let corrupt = beach.tool(WAL, &["at", &wal, "0xc8"]);
     assert_eq!(corrupt.code, 3);
     assert!(corrupt.out.contains("unexplained"), "{}", corrupt.out);
-    assert_eq!(beach.run(WAL, &["at", &wal, "here"]).code, 2);
-    assert_eq!(beach.run(WAL, &["at", "sand/CURRENT", "0"]).code, 5);
+    assert_eq!(beach.tool(WAL, &["at", &wal, "here"]).code, 2);
+    assert_eq!(beach.tool(WAL, &["at", "sand/CURRENT", "0"]).code, 5);
 }
 
 /// The JSON of a complete dump matches the schema.
 #[test]
 fn a_dump_is_as_documented() {
-    let beach = Beach::busy();
-    let ran = beach.run(WAL, &["--json", "--ops", "sand"]);
+    let beach = TestDir::busy();
+    let ran = beach.tool(WAL, &["--json", "--ops", "sand"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
     ran.assert_valid("wal");
     assert!(ran.of_kind("op").len() >= 4);

@@ -16,9 +16,9 @@ use beachdb::vfs::{Access, Vfs};
 use beachdb::{Db, Durability, Error, WriteBatch};
 use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 
-use crate::inspect::stores::{Beach, WAL};
+use crate::inspect::stores::WAL;
 use crate::support::process::{Child, Command};
-use crate::support::until;
+use crate::support::{TestDir, until};
 
 /// A running `beach-walDump --follow` process, and the lines of its output.
 struct FollowProcess {
@@ -27,9 +27,9 @@ struct FollowProcess {
 }
 
 impl FollowProcess {
-    fn spawn(beach: &Beach, words: &[&str]) -> FollowProcess {
+    fn spawn(beach: &TestDir, words: &[&str]) -> FollowProcess {
         let mut child = Command::new(WAL)
-            .current_dir(beach.home())
+            .current_dir(beach.root())
             .args(words)
             .stdout(Stdio::piped())
             .spawn()
@@ -84,8 +84,8 @@ fn put_buffered(db: &Db, key: &str) {
 #[test]
 fn a_live_wal_is_followed_into_its_successor() {
     for signal in [Signal::INT, Signal::TERM] {
-        let beach = Beach::new();
-        let db = Db::open(beach.store()).expect("open");
+        let beach = TestDir::sand();
+        let db = Db::open(beach.db()).expect("open");
         put_buffered(&db, "first");
         let following = FollowProcess::spawn(&beach, &["--follow", "--ops", "sand"]);
         following.read_until("\"first\"#1,PUT");
@@ -107,15 +107,15 @@ fn a_live_wal_is_followed_into_its_successor() {
 /// duplicates are not corruption, and are not shown.
 #[test]
 fn records_that_recovery_writes_again_are_no_corruption() {
-    let beach = Beach::new();
-    let db = Db::open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = Db::open(beach.db()).expect("open");
     db.put("synced", "v").expect("put");
     put_buffered(&db, "again");
     // Copy the files as a kill would leave them.
-    let left = beach.home().join("left");
+    let left = beach.path("left");
     std::fs::create_dir(&left).expect("a directory");
     for name in beach.names("") {
-        std::fs::copy(beach.path(&name), left.join(&name)).expect("a copy");
+        std::fs::copy(beach.db_path(&name), left.join(&name)).expect("a copy");
     }
     let following = FollowProcess::spawn(&beach, &["--follow", "--ops", "left"]);
     following.read_until("\"again\"#2,PUT");
@@ -129,9 +129,9 @@ fn records_that_recovery_writes_again_are_no_corruption() {
 /// region with frames after it is reported once.
 #[test]
 fn half_a_frame_is_waited_for() {
-    let beach = Beach::wal_of(4);
+    let beach = TestDir::wal_of(4);
     let name = beach.names(".wal").remove(0);
-    let ran = beach.run(WAL, &["--json", &format!("sand/{name}")]);
+    let ran = beach.tool(WAL, &["--json", &format!("sand/{name}")]);
     let frames: Vec<usize> = ran
         .of_kind("frame")
         .iter()
@@ -139,14 +139,14 @@ fn half_a_frame_is_waited_for() {
         .map(|frame| frame["offset"].as_u64().expect("an offset") as usize)
         .collect();
 
-    let whole = std::fs::read(beach.path(&name)).expect("the log");
+    let whole = std::fs::read(beach.db_path(&name)).expect("the log");
     // Write in place. A file that is truncated and rewritten is a different case.
-    let file = OpenOptions::new().write(true).open(beach.path(&name)).expect("the log");
+    let file = OpenOptions::new().write(true).open(beach.db_path(&name)).expect("the log");
     let put = |from: usize, to: usize| {
         file.write_all_at(&whole[from..to], from as u64).expect("a write");
     };
 
-    beach.corruption(&name, |bytes| bytes[frames[1]..].fill(0));
+    beach.change(&name, |bytes| bytes[frames[1]..].fill(0));
     let following =
         FollowProcess::spawn(&beach, &["--follow", "--physical", &format!("sand/{name}")]);
     following.read_until("#1,PUT");
@@ -167,8 +167,8 @@ fn half_a_frame_is_waited_for() {
 /// The keyspace is created while the WAL is followed, so its column appears under new headings.
 #[test]
 fn the_terminal_view_prints_each_row_as_it_is_written() {
-    let beach = Beach::new();
-    let db = Db::open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = Db::open(beach.db()).expect("open");
     put_buffered(&db, "first");
     let following = FollowProcess::spawn(&beach, &["--follow", "--pretty", "sand"]);
     assert!(!following.read_until("first").concat().contains("keyspace"));
@@ -182,8 +182,8 @@ fn the_terminal_view_prints_each_row_as_it_is_written() {
 /// reported if it is filled by the next poll. Otherwise it is a hole.
 #[test]
 fn a_region_that_is_still_being_written_is_no_hole() -> beachdb::Result<()> {
-    let beach = Beach::wal_of(6);
-    let path = beach.path(&beach.names(".wal").remove(0));
+    let beach = TestDir::wal_of(6);
+    let path = beach.db_path(&beach.names(".wal").remove(0));
     let whole = std::fs::read(&path).expect("the log");
     let batches: Vec<usize> = (64..whole.len() - 8)
         .step_by(8)
@@ -219,8 +219,8 @@ fn a_region_that_is_still_being_written_is_no_hole() -> beachdb::Result<()> {
 /// A WAL that has a successor cannot grow, so the tool prints a summary and exits.
 #[test]
 fn a_finished_wal_ends_the_output() {
-    let beach = Beach::new();
-    let db = Db::open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = Db::open(beach.db()).expect("open");
     put_buffered(&db, "a");
     let name = beach.names(".wal").remove(0);
     let following = FollowProcess::spawn(&beach, &["--follow", "--json", &format!("sand/{name}")]);
@@ -235,26 +235,26 @@ fn a_finished_wal_ends_the_output() {
 #[test]
 fn a_wal_that_was_replaced_is_not_waited_for() {
     for is_store in [true, false] {
-        let beach = Beach::new();
-        let db = Db::open(beach.store()).expect("open");
+        let beach = TestDir::sand();
+        let db = Db::open(beach.db()).expect("open");
         put_buffered(&db, "old");
         let name = beach.names(".wal").remove(0);
         let path = if is_store { "sand".to_owned() } else { format!("sand/{name}") };
         let mut following = FollowProcess::spawn(&beach, &["--follow", "--ops", &path]);
         following.read_until("#1,PUT");
-        let other = beach.home().join("other");
+        let other = beach.path("other");
         drop(Db::open(&other).expect("open"));
-        std::fs::rename(other.join(&name), beach.path(&name)).expect("the same name");
+        std::fs::rename(other.join(&name), beach.db_path(&name)).expect("the same name");
         assert_eq!(following.child.wait().expect("its end").code(), Some(4));
     }
 }
 
 #[test]
 fn an_ingest_appears_although_no_write_follows_it() {
-    let beach = Beach::new();
+    let beach = TestDir::sand();
     let load = |line: &str| {
         let mut command = Command::new("beach");
-        command.args(["load", "--sorted", "--db"]).arg(beach.store());
+        command.args(["load", "--sorted", "--db"]).arg(beach.db());
         command.write_stdin(line).assert().success();
     };
     load("earlier\t1\n");
@@ -270,11 +270,11 @@ fn an_ingest_appears_although_no_write_follows_it() {
 /// The follower is stopped while the store, which retains no WAL, flushes three times.
 #[test]
 fn a_follower_warns_of_removed_wals_and_of_nothing_else() {
-    let beach = Beach::new();
-    let db = beachdb::Options::new().old_logs_size(0).open(beach.store()).expect("open");
+    let beach = TestDir::sand();
+    let db = beachdb::Options::new().old_logs_size(0).open(beach.db()).expect("open");
     put_buffered(&db, "first");
     let mut command = Command::new("sh");
-    command.current_dir(beach.home()).args(["-c", "exec beach-walDump --follow sand 2>&1"]);
+    command.current_dir(beach.root()).args(["-c", "exec beach-walDump --follow sand 2>&1"]);
     let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
     let lines = reader(child.stdout.take().expect("a pipe"));
     let following = FollowProcess { child, lines };

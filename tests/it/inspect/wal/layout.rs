@@ -9,8 +9,7 @@ use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, Vfs};
 use beachdb::{Error, Result};
 
-use crate::inspect::stores::Beach;
-use crate::support::by_tier;
+use crate::support::{TestDir, by_tier};
 
 fn regions(path: &Path, kind: FileKind) -> Result<Vec<Region>> {
     let file = OsVfs.open(path, Access::Read)?;
@@ -36,14 +35,14 @@ fn bytes_of(regions: &[Region], purpose: Purpose) -> u64 {
 /// The regions cover the file without gaps, and nothing in an intact file is unexplained.
 #[test]
 fn every_byte_of_an_intact_file_is_explained() -> Result<()> {
-    let beach = Beach::busy();
+    let beach = TestDir::busy();
     let wals = beach.names(".wal");
     let manifests = beach.names("MANIFEST-");
     let kinds = [(wals, FileKind::Wal), (manifests, FileKind::Manifest)];
     for (names, kind) in kinds {
         assert!(!names.is_empty());
         for name in names {
-            let regions = regions(&beach.path(&name), kind)?;
+            let regions = regions(&beach.db_path(&name), kind)?;
             let unexplained: Vec<_> =
                 regions.iter().filter(|region| region.purpose > Purpose::Preallocated).collect();
             assert!(unexplained.is_empty(), "{name}: {unexplained:?}");
@@ -57,21 +56,21 @@ fn every_byte_of_an_intact_file_is_explained() -> Result<()> {
 /// small unexplained or torn region, and the rest of the file stays explained.
 #[test]
 fn every_corrupt_byte_leaves_the_rest_explained() -> Result<()> {
-    let beach = Beach::wal_of(6);
+    let beach = TestDir::wal_of(6);
     let wal = beach.names(".wal").remove(0);
-    let sound = regions(&beach.path(&wal), FileKind::Wal)?;
+    let sound = regions(&beach.db_path(&wal), FileKind::Wal)?;
     let used = sound.iter().filter(|region| region.part != "unused");
     let end = used.map(|region| region.offset + region.size).max().expect("frames");
     for at in (0..end).step_by(by_tier(13, 1)) {
-        beach.corruption(&wal, |bytes| bytes[at as usize] ^= 0x11);
-        let corrupt = regions(&beach.path(&wal), FileKind::Wal)?;
+        beach.change(&wal, |bytes| bytes[at as usize] ^= 0x11);
+        let corrupt = regions(&beach.db_path(&wal), FileKind::Wal)?;
         let lost = bytes_of(&corrupt, Purpose::Unexplained) + bytes_of(&corrupt, Purpose::Torn);
         assert!(lost > 0 && lost <= 64, "byte {at:#x}: {lost} bytes");
-        let file = OsVfs.open(&beach.path(&wal), Access::Read)?;
+        let file = OsVfs.open(&beach.db_path(&wal), Access::Read)?;
         let there = frames::region_at(&*file, FileKind::Wal, &FileExpectation::default(), at)?;
         let there = there.unwrap_or_else(|| panic!("byte {at:#x} is nowhere"));
         assert!(there.purpose >= Purpose::Torn, "byte {at:#x}: {there:?}");
-        beach.corruption(&wal, |bytes| bytes[at as usize] ^= 0x11);
+        beach.change(&wal, |bytes| bytes[at as usize] ^= 0x11);
     }
     Ok(())
 }
@@ -79,8 +78,8 @@ fn every_corrupt_byte_leaves_the_rest_explained() -> Result<()> {
 /// `region_at` finds every region by its first and last byte, and a value's region has its content.
 #[test]
 fn a_region_is_found_by_its_offset() -> Result<()> {
-    let beach = Beach::wal_of(3);
-    let path = beach.path(&beach.names(".wal").remove(0));
+    let beach = TestDir::wal_of(3);
+    let path = beach.db_path(&beach.names(".wal").remove(0));
     let all = regions(&path, FileKind::Wal)?;
     let file = OsVfs.open(&path, Access::Read)?;
     for region in &all {

@@ -123,11 +123,11 @@ fn a_counter_that_a_follower_creates_has_its_ttl_on_every_member() {
     let servers = TestCluster::stable(2);
     let follower = 3 - servers.leader();
 
-    assert_eq!(servers.beach(follower, &["incr", "requests", "--ttl", "1h"]).1, "1\n");
-    assert_eq!(servers.beach(follower, &["incr", "requests", "--ttl", "9h"]).1, "2\n");
+    assert_eq!(servers.beach(follower, &["incr", "requests", "--ttl", "1h"]).out, "1\n");
+    assert_eq!(servers.beach(follower, &["incr", "requests", "--ttl", "9h"]).out, "2\n");
 
     for member in [1, 2] {
-        let (_, left, _) = servers.beach(member, &["ttl", "requests"]);
+        let left = servers.beach(member, &["ttl", "requests"]).out;
         let seconds: f64 = left.trim_end_matches("s\n").parse().expect("a TTL");
         assert!((3000.0..3700.0).contains(&seconds), "member {member}: {left}");
     }
@@ -143,14 +143,14 @@ fn the_undo_command_of_a_follower_restores_the_latest_values() {
     servers.join_with(&PATIENT);
     servers.wait_for_voters(2);
     until("the new member leads", || {
-        (servers.beach(1, &["cluster", "transfer", "2"]).0 == 0).then_some(())
+        (servers.beach(1, &["cluster", "transfer", "2"]).code == 0).then_some(())
     });
     for (selector, sum) in [(["--prefix", "offset:"], "21\n"), (["--match", "*:a"], "22\n")] {
-        assert_eq!(servers.beach(1, &["incr", "offset:a"]).1, sum);
-        let (_, _, hint) = servers.beach(1, &[&["del"], &selector[..]].concat());
+        assert_eq!(servers.beach(1, &["incr", "offset:a"]).out, sum);
+        let hint = servers.beach(1, &[&["del"], &selector[..]].concat()).err;
         let (_, command) = hint.split_once("run:").expect("an undo command");
         Command::new("sh").args(["-c", command.trim()]).assert().success();
-        assert_eq!(servers.beach(2, &["get", "offset:a"]).1, sum);
+        assert_eq!(servers.beach(2, &["get", "offset:a"]).out, sum);
     }
 }
 
@@ -158,8 +158,8 @@ fn the_undo_command_of_a_follower_restores_the_latest_values() {
 fn a_member_without_a_leader_or_a_server_lists_its_keys_as_stale() {
     let mut servers = TestCluster::stable(2);
     let follower = 3 - servers.leader();
-    assert_eq!(servers.beach(follower, &["put", "tide", "low"]).0, 0);
-    assert!(!servers.beach(follower, &["dump"]).1.contains("stale"));
+    assert_eq!(servers.beach(follower, &["put", "tide", "low"]).code, 0);
+    assert!(!servers.beach(follower, &["dump"]).out.contains("stale"));
 
     for (number, why) in
         [(3 - follower, "not in contact with a leader"), (follower, "does not respond")]
@@ -167,10 +167,10 @@ fn a_member_without_a_leader_or_a_server_lists_its_keys_as_stale() {
         servers.kill(number);
         for name in ["scan", "dump"] {
             // On a busy machine, a running server can also miss the limit of `--wait`.
-            let (status, out, warning) = until(why, || {
+            let RunResult { code: status, out, err: warning, .. } = until(why, || {
                 let ran = servers
                     .beach(follower, &["-q", "--json", "--allow-stale", "--wait", "1", name]);
-                ran.2.contains(why).then_some(ran)
+                ran.err.contains(why).then_some(ran)
             });
             assert_eq!(status, 0, "{warning}");
             assert!(out.contains("tide") && out.contains(r#""stale":true"#), "{out}");
@@ -178,7 +178,7 @@ fn a_member_without_a_leader_or_a_server_lists_its_keys_as_stale() {
         }
     }
 
-    let (_, dump, _) = servers.beach(follower, &["dump", "--allow-stale"]);
+    let dump = servers.beach(follower, &["dump", "--allow-stale"]).out;
     let mut load = Command::new("beach");
     load.arg("--db")
         .arg(servers.home.path().join("rescued"))
@@ -201,15 +201,12 @@ fn a_joining_member_waits_or_refuses_instead_of_listing_nothing() {
     db.write(batch, Durability::Sync).and_then(|_| db.close()).expect("a write");
     servers.join_with(&PATIENT);
     servers.join_with(&PATIENT);
-    assert_eq!(
-        servers.beach(2, &["scan", "--count", "--wait", "60"]),
-        (0, "200000\n".to_owned(), String::new())
-    );
+    servers.beach(2, &["scan", "--count", "--wait", "60"]).expect(0).prints("200000\n").quietly();
     servers.wait_for_voters(2);
     servers.join_with(&PATIENT);
     servers.kill(1);
     servers.kill(2);
-    let (status, out, why) = servers.beach(3, &["dump", "--wait", "1"]);
+    let RunResult { code: status, out, err: why, .. } = servers.beach(3, &["dump", "--wait", "1"]);
     assert!(status == 4 && out.is_empty() && why.contains("first snapshot"), "{status}: {why}");
     let response = http_call(servers.running[2].as_ref().expect("it runs"), "GET /v1/changes", "");
     assert_eq!(response.status, 503, "{}", response.body);
@@ -218,9 +215,9 @@ fn a_joining_member_waits_or_refuses_instead_of_listing_nothing() {
 #[test]
 fn each_member_has_its_own_settings() {
     let cluster = TestCluster::stable(2);
-    assert_eq!(cluster.beach(2, &["config", "strategy=leveled"]).0, 0);
-    assert!(cluster.beach(2, &["config"]).1.contains("leveled"));
-    assert!(!cluster.beach(1, &["config"]).1.contains("leveled"));
+    assert_eq!(cluster.beach(2, &["config", "strategy=leveled"]).code, 0);
+    assert!(cluster.beach(2, &["config"]).out.contains("leveled"));
+    assert!(!cluster.beach(1, &["config"]).out.contains("leveled"));
 }
 
 /// The member's files may lack writes that the cluster has acknowledged.
@@ -233,7 +230,8 @@ fn a_get_does_not_read_the_files_of_a_suspended_member() {
     let member = cluster.running.iter().flatten().next().expect("a server");
     signal_process(member.process.id(), ProcessSignal::Pause);
 
-    let (status, value, errors) = cluster.beach(1, &["get", "tide", "--wait", "1"]);
+    let RunResult { code: status, out: value, err: errors, .. } =
+        cluster.beach(1, &["get", "tide", "--wait", "1"]);
     assert_eq!((status, value.as_str()), (4, ""), "{errors}");
 }
 
@@ -241,6 +239,7 @@ fn a_get_does_not_read_the_files_of_a_suspended_member() {
 #[test]
 fn the_raft_log_of_a_member_can_be_scanned() {
     let cluster = TestCluster::stable(1);
-    let (status, keys, errors) = beach(&cluster.dir(1).join("raft"), &["scan", "--keys-only"]);
+    let RunResult { code: status, out: keys, err: errors, .. } =
+        beach(&cluster.dir(1).join("raft"), &["scan", "--keys-only"]);
     assert!(status == 0 && errors.is_empty() && keys.contains("vote\n"), "{keys}{errors}");
 }

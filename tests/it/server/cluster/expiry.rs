@@ -118,7 +118,7 @@ fn a_quiet_cluster_frees_expired_data_and_then_writes_nothing() {
         servers.call(1, &["SET", &format!("session:{number}"), &value, "EX", "20"]);
     }
     servers.beach(2, &["scan", "--count"]);
-    assert_eq!(servers.beach(2, &["flush"]).0, 0);
+    assert_eq!(servers.beach(2, &["flush"]).code, 0);
     assert!(servers.sstable_size(2) > 500_000);
     let before = servers.last_entry();
 

@@ -54,7 +54,7 @@ fn clients_get_no_error_and_keep_their_connections_during_planned_handovers() {
         let status = servers.wait_for_exit(3);
         wait_for_progress();
         is_over.store(true, Ordering::Release);
-        assert!(transfers.iter().all(|ran| ran.0 == 0) && status == Some(0), "{transfers:?}");
+        assert!(transfers.iter().all(|ran| ran.code == 0) && status == Some(0), "{transfers:?}");
     });
 
     assert_eq!(queued.call(&["EXEC"]), "*1\r\n:1\r\n");
@@ -66,7 +66,7 @@ fn a_client_that_watches_a_key_is_disconnected_by_a_handover() {
     let servers = TestCluster::stable(2);
     let mut client = servers.connect(2);
     assert_eq!(client.call(&["WATCH", "tide"]), "+OK\r\n");
-    assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).0, 0);
+    assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).code, 0);
     assert_eq!(client.try_call(&["MULTI"]), "");
 }
 
@@ -90,7 +90,7 @@ fn a_write_that_waits_behind_a_script_runs_on_the_next_leader() {
     let _script = start_endless_script(&servers);
 
     client.send(&request(&["INCR", "n"]));
-    assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).0, 0);
+    assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).code, 0);
     assert_eq!(client.read_reply(), b":2\r\n");
 }
 
@@ -129,7 +129,7 @@ fn a_transaction_with_a_loaded_script_is_never_split() {
     };
 
     let mut early = queue();
-    assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).0, 0);
+    assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).code, 0);
     assert_eq!(early.try_call(&["EXEC"]), "");
     let late = queue().call(&["EXEC"]);
     assert!(late.starts_with("-EXECABORT") && late.contains("NOSCRIPT"), "{late}");
@@ -154,6 +154,6 @@ fn the_databases_of_a_store_that_was_swapped_survive_a_handover() {
     for _ in 0..2 {
         let prices = clients.each_mut().map(|client| client.call(&["GET", "price"]));
         assert_eq!(prices, ["$3\r\nnew\r\n", "$3\r\nold\r\n", "$3\r\nfar\r\n"]);
-        assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).0, 0);
+        assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).code, 0);
     }
 }

@@ -68,7 +68,7 @@ fn a_follower_without_a_majority_reports_the_outage_everywhere() {
 
     servers.wait_for_metric(number, "beachdb_raft_has_leader 0");
     servers.wait_for_log(number, "the cluster has no leader");
-    assert_eq!(servers.beach(number, &["cluster", "status"]).0, 1);
+    assert_eq!(servers.beach(number, &["cluster", "status"]).code, 1);
 
     let server = servers.running[number - 1].as_ref().expect("it runs");
     for request in ["GET /health/ready", "GET /v1/changes"] {
@@ -77,12 +77,12 @@ fn a_follower_without_a_majority_reports_the_outage_everywhere() {
     }
 
     assert!(servers.call(number, &["CHANGES"]).starts_with("-CLUSTERDOWN"));
-    let (status, _, why) = servers.beach(number, &["changes"]);
+    let RunResult { code: status, err: why, .. } = servers.beach(number, &["changes"]);
     assert!(status == 4 && why.contains("may lack recent writes"), "{status}: {why}");
 
     let backups = servers.home.path().join("backups");
     let backup = ["backup", "--allow-stale", backups.to_str().expect("a name")];
-    let (status, _, why) = servers.beach(number, &backup);
+    let RunResult { code: status, err: why, .. } = servers.beach(number, &backup);
     assert!(status == 0 && why.contains("may lack recent writes"), "{status}: {why}");
 }
 
@@ -117,7 +117,7 @@ fn a_member_is_reported_when_it_joins_stops_returns_and_is_removed() {
         |servers: &TestCluster| servers.beach(asked, &["cluster", "status", "--caught-up"]);
     let version = env!("CARGO_PKG_VERSION");
     until("all members are healthy and show their versions", || {
-        let (status, out, _) = caught_up(&servers);
+        let RunResult { code: status, out, .. } = caught_up(&servers);
         (status == 0 && out.matches(version).count() == 3).then_some(())
     });
     servers.wait_for_log(1, "a member joined the cluster node=3");
@@ -125,14 +125,15 @@ fn a_member_is_reported_when_it_joins_stops_returns_and_is_removed() {
     let process = Pid::from_child(&servers.running[stopped - 1].as_ref().expect("it runs").process);
     kill_process(process, Signal::TERM).expect("it runs");
     assert_eq!(servers.wait_for_exit(stopped), Some(0));
-    let (status, _, why) = servers.beach(asked, &["cluster", "transfer", &stopped.to_string()]);
+    let RunResult { code: status, err: why, .. } =
+        servers.beach(asked, &["cluster", "transfer", &stopped.to_string()]);
     assert!(status == 2 && why.contains("cannot be reached"), "{status}: {why}");
-    let (status, out, _) = caught_up(&servers);
+    let RunResult { code: status, out, .. } = caught_up(&servers);
     assert!(status == 1 && out.contains("unreachable"), "{status}: {out}");
     servers.wait_for_log(leader, &format!("a member is unreachable node={stopped}"));
 
     servers.start_with_log(stopped, "500ms", &[]);
-    until("all members have caught up", || (caught_up(&servers).0 == 0).then_some(()));
+    until("all members have caught up", || (caught_up(&servers).code == 0).then_some(()));
     servers.wait_for_log(leader, &format!("a member is reachable again node={stopped}"));
     for log in (1..=3).map(|number| servers.log(number)) {
         assert!(!log.contains("ERROR"), "{log}");
@@ -149,7 +150,7 @@ fn an_election_timeout_outside_the_range_is_refused() {
     let home = tempfile::tempdir().expect("a directory");
     for timeout in ["0", "99ms", "61s"] {
         let words = ["serve", "--peer-listen", "127.0.0.1:0", "--election-timeout", timeout];
-        let (status, _, why) = beach(&home.path().join("n1"), &words);
+        let RunResult { code: status, err: why, .. } = beach(&home.path().join("n1"), &words);
         assert!(status == 2 && why.contains("between 100ms and 60s"), "{status}: {why}");
     }
 }

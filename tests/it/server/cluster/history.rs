@@ -39,11 +39,11 @@ fn every_view_of_a_raft_log_names_its_events() -> beachdb::Result<()> {
     }
     assert!(shown.lines().all(|row| row.chars().count() <= 80 || row.contains(".wal")), "{shown}");
 
-    for piped in [dump(&dir, &[]), beach(&dir, &["scan"]).1] {
+    for piped in [dump(&dir, &[]), beach(&dir, &["scan"]).out] {
         assert!(piped.contains(", by 1: about the cluster: voter 1; learner 2\n"), "{piped}");
     }
     for (schema, json) in
-        [("wal", dump(&dir, &["--json", "--ops"])), ("scan", beach(&dir, &["scan", "--json"]).1)]
+        [("wal", dump(&dir, &["--json", "--ops"])), ("scan", beach(&dir, &["scan", "--json"]).out)]
     {
         assert_valid(schema, &json);
         assert!(
@@ -78,7 +78,7 @@ fn the_dump_of_a_raft_log_shows_range_ends_and_expiry_times() {
     }
 
     let dir = servers.dir(1).join("raft");
-    for shown in [dump(&dir, &["--pretty"]), dump(&dir, &[]), beach(&dir, &["scan"]).1] {
+    for shown in [dump(&dir, &["--pretty"]), dump(&dir, &[]), beach(&dir, &["scan"]).out] {
         for part in
             ["put lease until 2100-01-01", "del apple up to melon", "del from the start to the end"]
         {
@@ -117,13 +117,13 @@ fn the_printed_undo_leaves_later_writes_alone_in_a_cluster() {
     let servers = TestCluster::stable(2);
     for selector in [["--prefix", "cart:"], ["--match", "cart:*"]] {
         servers.call(1, &["MSET", "cart:1", "paid", "cart:2", "sent", "cart:4", "paid"]);
-        let (_, _, said) = beach(&servers.dir(1), &[&["del"], &selector[..]].concat());
+        let said = beach(&servers.dir(1), &[&["del"], &selector[..]].concat()).err;
         servers.call(1, &["MSET", "cart:1", "refunded", "cart:3", "new", "cart:4", "again"]);
         servers.call(1, &["DEL", "cart:4"]);
 
         let undo = said.lines().last().expect("a command");
         Command::new("sh").args(["-c", undo]).assert().success();
-        let scanned = beach(&servers.dir(1), &["scan"]).1;
+        let scanned = beach(&servers.dir(1), &["scan"]).out;
         assert_eq!(scanned, "cart:1\trefunded\ncart:2\tsent\ncart:3\tnew\n");
     }
 }

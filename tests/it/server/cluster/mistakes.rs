@@ -7,14 +7,15 @@ use crate::support::skips::{Need, has};
 fn a_wiped_first_server_refuses_to_start_with_its_usual_options() {
     let mut servers = TestCluster::stable(3);
     assert_eq!(servers.call(1, &["SET", "lock", "held"]), "+OK\r\n");
-    assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).0, 0);
+    assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).code, 0);
     servers.lose(1);
 
     let [own, other] = [0, 1].map(|it| format!("127.0.0.1:{}", servers.peer_ports[it]));
     let serve = ["serve", "--listen", "0", "--node", "1", "--peer-listen", &own];
-    let (status, _, why) = servers.beach(1, &serve);
+    let RunResult { code: status, err: why, .. } = servers.beach(1, &serve);
     assert!(status == 2 && why.contains("does not belong to a cluster yet"), "{why}");
-    let (status, _, why) = servers.beach(1, &[&serve[..], &["--join", &other]].concat());
+    let RunResult { code: status, err: why, .. } =
+        servers.beach(1, &[&serve[..], &["--join", &other]].concat());
     assert!(status == 2 && why.contains("belongs or belonged to another server"), "{why}");
     assert_eq!(servers.call(2, &["GET", "lock"]), "$4\r\nheld\r\n");
 }
@@ -23,16 +24,17 @@ fn a_wiped_first_server_refuses_to_start_with_its_usual_options() {
 #[test]
 fn a_new_cluster_keeps_the_stores_keys_and_reports_the_term_of_its_last_entry() {
     let mut servers = TestCluster::empty();
-    assert_eq!(servers.beach(1, &["put", "tide", "low"]).0, 0);
-    let (status, out, _) = servers.beach(1, &["cluster", "init", "--node", "7", "--json"]);
+    assert_eq!(servers.beach(1, &["put", "tide", "low"]).code, 0);
+    let RunResult { code: status, out, .. } =
+        servers.beach(1, &["cluster", "init", "--node", "7", "--json"]);
     assert_eq!(status, 0);
     assert_valid("cluster", &out);
 
     (servers.peer_ports, servers.running) = (vec![free_port()], vec![None]);
     servers.start(1, &[]);
     let address = format!("127.0.0.1:{}", servers.peer_ports[0]);
-    assert!(servers.beach(1, &["cluster", "status"]).1.contains(&address));
-    assert_eq!(servers.beach(1, &["get", "tide"]).1, "low\n");
+    assert!(servers.beach(1, &["cluster", "status"]).out.contains(&address));
+    assert_eq!(servers.beach(1, &["get", "tide"]).out, "low\n");
     let status = servers.status(1);
     assert_eq!(status["node"], 7);
     // `cluster init` writes an entry of term 0. A slow start can need more than one election.
@@ -46,14 +48,14 @@ fn a_new_cluster_keeps_the_stores_keys_and_reports_the_term_of_its_last_entry() 
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn old_members_do_not_stop_a_restored_cluster() {
     let mut servers = TestCluster::with_logs("2s");
-    assert_eq!(servers.beach(1, &["--in", "sessions", "put", "ada", "1", "--ttl", "1h"]).0, 0);
+    assert_eq!(servers.beach(1, &["--in", "sessions", "put", "ada", "1", "--ttl", "1h"]).code, 0);
     let backup = servers.home.path().join("backup");
-    assert_eq!(servers.beach(2, &["backup", backup.to_str().expect("a name")]).0, 0);
+    assert_eq!(servers.beach(2, &["backup", backup.to_str().expect("a name")]).code, 0);
     for number in 1..=3 {
         servers.kill(number);
     }
     servers.lose(1);
-    assert_eq!(servers.beach(1, &["restore", backup.to_str().expect("a name")]).0, 0);
+    assert_eq!(servers.beach(1, &["restore", backup.to_str().expect("a name")]).code, 0);
     init_cluster(&servers.dir(1));
     servers.start_with_log(1, "2s", &[]);
 
@@ -67,7 +69,7 @@ fn old_members_do_not_stop_a_restored_cluster() {
     assert_eq!(servers.call(1, &["EXISTS", "old"]), ":0\r\n");
     servers.join_with(&PATIENT);
     servers.wait_for_voters(2);
-    assert!(servers.beach(4, &["--in", "sessions", "scan"]).1.starts_with("ada\t1"));
+    assert!(servers.beach(4, &["--in", "sessions", "scan"]).out.starts_with("ada\t1"));
 }
 
 /// A relay stands for the mapped port of a container.
@@ -97,11 +99,11 @@ fn a_member_can_advertise_another_address() {
     servers.start(2, &[&words[..], &PATIENT].concat());
     servers.wait_for_voters(2);
 
-    assert!(servers.beach(1, &["cluster", "status"]).1.contains(&advertised));
+    assert!(servers.beach(1, &["cluster", "status"]).out.contains(&advertised));
     assert!(relayed.load(Ordering::Acquire));
 
     for address in ["db1", "0.0.0.0:7381", "db1:0"] {
-        let (status, _, why) =
+        let RunResult { code: status, err: why, .. } =
             servers.beach(3, &["serve", "--peer-listen", "0", "--peer-advertise", address]);
         assert!(status == 2 && why.contains("like db1:7381"), "{why}");
     }
@@ -112,7 +114,7 @@ fn the_command_from_cluster_add_runs_as_printed() {
     let mut servers = TestCluster::empty();
     let home = servers.home.path().to_owned();
     let file = |name: &str| home.join(name).to_str().expect("a name").to_owned();
-    assert_eq!(beach(&home, &["cert", &file("our peers"), "--name", "127.0.0.1"]).0, 0);
+    assert_eq!(beach(&home, &["cert", &file("our peers"), "--name", "127.0.0.1"]).code, 0);
     fs::write(file("secret"), "tide\n").expect("written");
     let [cert, key, secret] = ["our peers.pem", "our peers.key", "secret"].map(file);
     let words =
@@ -122,15 +124,17 @@ fn the_command_from_cluster_add_runs_as_printed() {
     (servers.peer_ports, servers.running) = (vec![ports[0]], vec![None]);
     init_cluster(&servers.dir(1));
     servers.start(1, &[&words[..], &PATIENT].concat());
-    let printed =
-        until("a command", || Some(servers.beach(1, &["cluster", "add"])).filter(|it| it.0 == 0)).1;
+    let printed = until("a command", || {
+        Some(servers.beach(1, &["cluster", "add"])).filter(|it| it.code == 0)
+    })
+    .out;
     assert!(printed.contains("--election-timeout 5000ms"), "{printed}");
     let mut shell = Command::new("sh");
     let arguments = printed.strip_prefix("beach ").expect("a command of beach");
     shell.args(["-c", &format!(r#"exec "$0" -q {arguments}"#), env!("CARGO_BIN_EXE_beach")]);
     let _second = ServerProcess::run(shell, false);
     servers.wait_for_voters(2);
-    assert_eq!(servers.beach(2, &["put", "tide", "low"]).0, 0);
+    assert_eq!(servers.beach(2, &["put", "tide", "low"]).code, 0);
 }
 
 #[test]
@@ -141,7 +145,7 @@ fn passwords_that_cross_a_network_unencrypted_get_a_warning() {
     let users = users.to_str().expect("a name");
 
     for (listen, warns) in [("127.0.0.1:7379", false), ("0.0.0.0:7379", true)] {
-        let (status, _, err) =
+        let RunResult { code: status, err, .. } =
             beach(&store, &["serve", "--check-config", "--users", users, "--listen", listen]);
         assert_eq!((status, err.contains("unencrypted")), (0, warns), "{err}");
     }
@@ -171,7 +175,7 @@ fn a_certificate_that_the_peers_would_reject_is_refused() {
     let home = servers.home.path().to_owned();
     let file = |name: &str| home.join(name).to_str().expect("a name").to_owned();
     for name in ["live", "untrusted"] {
-        assert_eq!(beach(&home, &["cert", &file(name), "--name", "127.0.0.1"]).0, 0);
+        assert_eq!(beach(&home, &["cert", &file(name), "--name", "127.0.0.1"]).code, 0);
     }
     let [cert, key, trusted] = ["live.pem", "live.key", "trusted.pem"].map(file);
     fs::copy(&cert, &trusted).expect("a copy");
@@ -181,7 +185,8 @@ fn a_certificate_that_the_peers_would_reject_is_refused() {
     let assert_refused = |more: &[&str]| {
         let serve =
             ["serve", "--node", "1", "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-        let (status, _, why) = beach(&home.join("other"), &[&serve[..], &tls, more].concat());
+        let RunResult { code: status, err: why, .. } =
+            beach(&home.join("other"), &[&serve[..], &tls, more].concat());
         assert!(status == 2 && why.contains("other servers would reject"), "{more:?}: {why}");
     };
     assert_refused(&["--check-config", "--peer-advertise", "127.0.0.9:7381"]);
@@ -254,7 +259,7 @@ fn the_advice_for_a_certificate_from_openssl_makes_it_valid() {
 fn a_join_that_times_out_is_an_io_error() {
     let absent = format!("127.0.0.1:{}", free_port());
     let words = ["serve", "--listen", "0", "--peer-listen", "0", "--node", "2", "--join", &absent];
-    let (status, _, why) = TestCluster::empty().beach(2, &words);
+    let RunResult { code: status, err: why, .. } = TestCluster::empty().beach(2, &words);
     assert!(status == 5 && why.contains("could not join the cluster"), "{status}: {why}");
 }
 
@@ -286,7 +291,7 @@ fn a_removal_with_an_unknown_outcome_exits_with_5() {
     assert_eq!(servers.call(1, &["SET", "tide", "low"]), "+OK\r\n");
     assert_eq!(servers.call(1, &["RAFT", "ISOLATE", "ON"]), "+OK\r\n");
 
-    let (status, _, error) = std::thread::scope(|scope| {
+    let RunResult { code: status, err: error, .. } = std::thread::scope(|scope| {
         let dir = servers.dir(1);
         let removal = scope.spawn(move || beach(&dir, &["cluster", "remove", "3"]));
         until("another server leads", || {

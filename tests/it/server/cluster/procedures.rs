@@ -24,7 +24,7 @@ impl TestCluster {
         let file = self.home.path().join("writes.ndjson");
         fs::write(&file, expected.next_round()).expect("a file");
         let words = ["apply", "--batch", "1000", file.to_str().expect("a name")];
-        until("the writes succeed", || (self.beach(number, &words).0 == 0).then_some(()));
+        until("the writes succeed", || (self.beach(number, &words).code == 0).then_some(()));
     }
 
     /// Requires that every running server votes, and has exactly these contents in its own files.
@@ -34,7 +34,8 @@ impl TestCluster {
             self.wait_until_caught_up(number);
             // A scan waits until the member has applied all committed writes.
             until("the member is up to date", || {
-                let (status, out, _) = self.beach(number, &["scan", "--limit", "1", "--json"]);
+                let RunResult { code: status, out, .. } =
+                    self.beach(number, &["scan", "--limit", "1", "--json"]);
                 (status == 0 && !out.contains(r#""stale":true"#)).then_some(())
             });
             expected.assert_in(&self.dir(number));
@@ -43,7 +44,7 @@ impl TestCluster {
 
     fn wait_until_caught_up(&self, number: usize) {
         until("all members have caught up", || {
-            (self.beach(number, &["cluster", "status", "--caught-up"]).0 == 0).then_some(())
+            (self.beach(number, &["cluster", "status", "--caught-up"]).code == 0).then_some(())
         });
     }
 }
@@ -54,7 +55,7 @@ fn every_member_of_a_restored_cluster_holds_the_data_of_the_backup() {
     let (mut old, mut expected) = TestCluster::realistic();
     let backups = old.home.path().join("backups");
     let backups = backups.to_str().expect("a name");
-    assert_eq!(old.beach(3, &["backup", backups]).0, 0);
+    assert_eq!(old.beach(3, &["backup", backups]).code, 0);
     // These writes come after the backup, so the new cluster must not have them.
     old.write_more(1, &mut expected.clone());
     for number in 1..=3 {
@@ -62,7 +63,7 @@ fn every_member_of_a_restored_cluster_holds_the_data_of_the_backup() {
     }
 
     let mut servers = TestCluster::empty();
-    assert_eq!(servers.beach(1, &["restore", backups]).0, 0);
+    assert_eq!(servers.beach(1, &["restore", backups]).code, 0);
     for _ in 0..3 {
         servers.join();
     }

@@ -6,13 +6,14 @@ use super::{PATIENT, TestCluster, beach};
 use crate::server::http::{http_call, open_tls};
 use crate::server::permissions::user;
 use crate::server::{read_reply, request};
+use crate::support::RunResult;
 
 #[test]
 fn a_forwarded_user_has_only_the_rights_that_both_servers_give() {
     let mut servers = TestCluster::empty();
     let home = servers.home.path().to_owned();
     let file = |name: &str| home.join(name).to_str().expect("a name").to_owned();
-    assert_eq!(beach(&home, &["cert", &file("peers")]).0, 0);
+    assert_eq!(beach(&home, &["cert", &file("peers")]).code, 0);
     let [cert, key] = ["peers.pem", "peers.key"].map(file);
     let tls = ["--tls-cert", &cert, "--tls-key", &key, "--peer-ca", &cert];
 
@@ -46,7 +47,7 @@ fn a_forwarded_user_has_only_the_rights_that_both_servers_give() {
 fn a_member_that_may_lack_writes_is_read_only_with_allow_stale() {
     let mut servers = TestCluster::stable(2);
     assert_eq!(servers.call(1, &["SET", "price", "old"]), "+OK\r\n");
-    assert_eq!(servers.beach(2, &["scan"]).1, "price\told\n");
+    assert_eq!(servers.beach(2, &["scan"]).out, "price\told\n");
     assert_eq!(servers.call(2, &["SAVE"]), "+OK\r\n");
     assert_eq!(servers.call(2, &["RAFT", "ISOLATE", "ON"]), "+OK\r\n");
 
@@ -56,17 +57,20 @@ fn a_member_that_may_lack_writes_is_read_only_with_allow_stale() {
     std::thread::scope(|scope| {
         scope.spawn(|| assert!(member.connect().call(&["SAVE"]).starts_with("-CLUSTERDOWN")));
         scope.spawn(|| assert_eq!(http_call(member, "GET /v1/changes", "").status, 503));
-        assert_eq!(servers.beach(2, &["--wait", "1", "backup", backups]).0, 4);
-        assert_eq!(servers.beach(2, &["--wait", "1", "--allow-stale", "get", "price"]).1, "old\n");
+        assert_eq!(servers.beach(2, &["--wait", "1", "backup", backups]).code, 4);
+        assert_eq!(
+            servers.beach(2, &["--wait", "1", "--allow-stale", "get", "price"]).out,
+            "old\n"
+        );
     });
 
     servers.kill(2);
     for words in [&["get", "price"][..], &["scan"], &["dump"], &["changes"], &["backup", backups]] {
-        let (status, out, why) = servers.beach(2, words);
+        let RunResult { code: status, out, err: why, .. } = servers.beach(2, words);
         assert!(status == 4 && out.is_empty() && why.contains("--allow-stale"), "{words:?}: {why}");
-        assert_eq!(servers.beach(2, &[words, &["--allow-stale"]].concat()).0, 0, "{words:?}");
+        assert_eq!(servers.beach(2, &[words, &["--allow-stale"]].concat()).code, 0, "{words:?}");
     }
     for words in [&["find", "price"][..], &["check"], &["wal"], &["stats"]] {
-        assert_eq!(servers.beach(2, words).0, 0, "{words:?}");
+        assert_eq!(servers.beach(2, words).code, 0, "{words:?}");
     }
 }

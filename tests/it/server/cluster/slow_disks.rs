@@ -55,7 +55,7 @@ impl TestCluster {
         until(&report, || {
             // Such a value fills the memtable, so the store needs a new WAL.
             self.connect(other).try_call(&["SET", "tide", &random_text(50_000)]);
-            self.beach(other, &["cluster", "status"]).1.contains(&report).then_some(())
+            self.beach(other, &["cluster", "status"]).out.contains(&report).then_some(())
         });
     }
 }
@@ -82,15 +82,15 @@ fn a_follower_whose_store_hangs_has_not_caught_up_and_cannot_take_over() {
     let follower = leader % 3 + 1;
     servers.stall_store(follower);
 
-    assert_eq!(servers.beach(leader, &["cluster", "status", "--caught-up"]).0, 1);
+    assert_eq!(servers.beach(leader, &["cluster", "status", "--caught-up"]).code, 1);
     until("the leader knows", || {
-        servers.beach(leader, &["cluster", "status"]).1.contains("is unfit").then_some(())
+        servers.beach(leader, &["cluster", "status"]).out.contains("is unfit").then_some(())
     });
-    assert_ne!(servers.beach(leader, &["cluster", "transfer", &follower.to_string()]).0, 0);
+    assert_ne!(servers.beach(leader, &["cluster", "transfer", &follower.to_string()]).code, 0);
 
     servers.set_fault(follower, "");
     until("the follower catches up", || {
-        (servers.beach(leader, &["cluster", "status", "--caught-up"]).0 == 0).then_some(())
+        (servers.beach(leader, &["cluster", "status", "--caught-up"]).code == 0).then_some(())
     });
 }
 
@@ -143,7 +143,7 @@ fn a_database_that_is_created_late_is_served() {
         servers.set_fault(follower, "");
     }
     until("the cluster has recovered", || {
-        (servers.beach(leader, &["cluster", "status", "--caught-up"]).0 == 0).then_some(())
+        (servers.beach(leader, &["cluster", "status", "--caught-up"]).code == 0).then_some(())
     });
 
     let mut in_new = servers.connect(leader);

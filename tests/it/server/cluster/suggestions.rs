@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::procedures::store::Contents;
+use crate::support::RunResult;
 
 /// Returns the command that follows `marker` in a message.
 #[track_caller]
@@ -14,19 +15,16 @@ impl TestCluster {
     /// Runs the command that follows `marker` in a message, on the store of this server. Returns its
     /// exit status and its output.
     #[track_caller]
-    pub(super) fn paste(&self, message: &str, marker: &str, number: usize) -> (i32, String) {
+    pub(super) fn paste(&self, message: &str, marker: &str, number: usize) -> RunResult {
         let line = command_after(message, marker).replace("RUNNING_MEMBER", "\"$BEACH_DB\"");
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &line]).env("BEACH_DB", self.dir(number));
-        let output = shell.output().expect("a shell");
-        (output.status.code().expect("an exit"), String::from_utf8(output.stdout).expect("text"))
+        RunResult::of_text(Command::new("sh").args(["-c", &line]).env("BEACH_DB", self.dir(number)))
     }
 
     /// Runs a message's first command through a running member, and requires that it removes `victim`.
     #[track_caller]
     pub(super) fn remove_as_advised(&self, message: &str, victim: usize, running: usize) {
         let address = format!("127.0.0.1:{}", self.peer_ports[victim - 1]);
-        let is_listed = || self.beach(running, &["cluster", "status"]).1.contains(&address);
+        let is_listed = || self.beach(running, &["cluster", "status"]).out.contains(&address);
         assert!(is_listed());
 
         let advice = &message[message.find("beach --db").expect("a command")..];
@@ -39,7 +37,8 @@ impl TestCluster {
     /// Returns the message with which a server refuses to start.
     fn refusal(&self, number: usize, options: &[&str]) -> String {
         let serve = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-        let (status, _, why) = self.beach(number, &[&serve[..], options].concat());
+        let RunResult { code: status, err: why, .. } =
+            self.beach(number, &[&serve[..], options].concat());
         assert_ne!(status, 0);
         why
     }
@@ -59,13 +58,13 @@ fn the_commands_for_a_copied_and_a_removed_server_work() {
     let mut servers = TestCluster::with_logs("5s");
     copy_dir(&servers.dir(3), &servers.dir(4));
     let why = servers.refusal(4, &[]);
-    assert!(servers.paste(&why, "see: ", 4).1.contains("cluster recover"));
+    assert!(servers.paste(&why, "see: ", 4).out.contains("cluster recover"));
     servers.remove_as_advised(&why, 3, 1);
 
     servers.wait_for_exit(3);
     let log = servers.log(3);
     let last_line = log.lines().last().expect("a message");
-    assert!(servers.paste(last_line, "alone, see: ", 3).1.contains("cluster recover"));
+    assert!(servers.paste(last_line, "alone, see: ", 3).out.contains("cluster recover"));
 }
 
 #[test]
@@ -76,15 +75,15 @@ fn the_commands_for_a_stopped_member_lead_to_a_new_cluster_with_its_data() {
     servers.write_more(1, &mut expected);
     servers.kill(1);
 
-    let (_, _, why) = servers.beach(1, &["put", "tide", "low"]);
-    assert!(servers.paste(&why, "see: ", 1).1.contains("cluster recover"));
+    let why = servers.beach(1, &["put", "tide", "low"]).err;
+    assert!(servers.paste(&why, "see: ", 1).out.contains("cluster recover"));
 
     copy_dir(&servers.dir(1), &servers.dir(2));
     fs::write(servers.dir(2).join("raft/CURRENT"), "sand").expect("a file");
-    let (_, out, err) = servers.beach(2, &["check"]);
-    assert!(servers.paste(&(out + &err), "run: ", 2).1.contains("cluster remove"));
+    let RunResult { out, err, .. } = servers.beach(2, &["check"]);
+    assert!(servers.paste(&(out + &err), "run: ", 2).out.contains("cluster remove"));
 
-    let (_, _, said) = servers.beach(1, &["cluster", "recover"]);
+    let said = servers.beach(1, &["cluster", "recover"]).err;
     let init = command_after(&said, "from it with: ");
     let said = Command::new("sh").args(["-c", init]).output().expect("a shell").stderr;
     let said = String::from_utf8_lossy(&said);
@@ -102,13 +101,13 @@ fn the_commands_for_a_stopped_member_lead_to_a_new_cluster_with_its_data() {
 fn the_undo_of_large_values_works_through_every_member() {
     let servers = TestCluster::stable(3);
     let fill = "run: seq 24 | xargs -n 1 printf 'scan:%s\\t%01000000d\\n' | beach load";
-    assert_eq!(servers.paste(fill, "run: ", 1).0, 0);
-    let (_, before, _) = servers.beach(1, &["scan"]);
+    assert_eq!(servers.paste(fill, "run: ", 1).code, 0);
+    let before = servers.beach(1, &["scan"]).out;
     assert!(before.len() > 24_000_000);
 
     for member in 1..=3 {
-        let (_, _, hint) = servers.beach(member, &["del", "--prefix", "scan:"]);
-        assert_eq!(servers.paste(&hint, "run:\n", member).0, 0);
-        assert!(servers.beach(1, &["scan"]).1 == before);
+        let hint = servers.beach(member, &["del", "--prefix", "scan:"]).err;
+        assert_eq!(servers.paste(&hint, "run:\n", member).code, 0);
+        assert!(servers.beach(1, &["scan"]).out == before);
     }
 }
