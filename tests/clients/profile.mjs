@@ -1,4 +1,4 @@
-// The scenario in which Chromium writes a profile, for `tests/it/inspect/foreign/chromium_profile.rs`.
+// The scenario in which Chromium writes a profile, for `tests/it/foreign/chromium_profile.rs`.
 
 import {once} from 'node:events';
 import fs from 'node:fs';

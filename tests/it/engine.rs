@@ -15,7 +15,9 @@ mod creation;
 mod disguised_vfs;
 #[cfg(unix)]
 mod environment;
+pub(crate) mod every_operation;
 mod expiry;
+mod faults;
 mod format_compatibility;
 #[cfg(target_os = "linux")]
 mod full_disk;

@@ -3,15 +3,27 @@
 
 #[cfg(unix)]
 mod cli;
+#[cfg(unix)]
+mod commands;
+#[cfg(unix)]
 mod crash;
+mod dump;
 mod engine;
+#[cfg(unix)]
+mod foreign;
+#[cfg(unix)]
 mod inspect;
+#[cfg(unix)]
+mod lab;
 #[cfg(unix)]
 mod procedures;
 #[cfg(unix)]
 mod repo;
 #[cfg(all(feature = "server", unix))]
 mod server;
+#[cfg(unix)]
+mod session;
+mod stores;
 #[path = "../support/mod.rs"]
 mod support;
 #[cfg(unix)]

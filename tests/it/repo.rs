@@ -2,7 +2,8 @@
 
 mod children;
 #[cfg(all(feature = "server", target_os = "linux"))]
-mod commands;
+mod command_reference;
 mod course;
+mod package;
 mod readme;
 pub(crate) mod tidy;

@@ -5,6 +5,7 @@
 pub(crate) mod append_logs;
 mod backup;
 mod batches;
+mod browser_demo;
 pub(crate) mod changes;
 mod clients;
 mod cluster;

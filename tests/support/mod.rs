@@ -18,7 +18,7 @@ pub(crate) use run_result::RunResult;
 pub(crate) use running_process::{MINUTE, RunningProcess};
 #[cfg(unix)]
 pub(crate) use test_dir::file_states;
-pub(crate) use test_dir::{BEACH, TestDir, bare, operation};
+pub(crate) use test_dir::{BEACH, MANIFEST, SST, TestDir, WAL, bare, operation};
 
 /// Returns the first argument in the quick tier (`cargo test`), and the second in the full tier (`cargo test-full`).
 pub(crate) const fn by_tier<T: Copy>(quick: T, full: T) -> T {

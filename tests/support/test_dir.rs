@@ -18,6 +18,11 @@ pub(crate) const BEACH: &str = match option_env!("CARGO_BIN_EXE_beach") {
     None => "beach",
 };
 
+// The names of the dump programs.
+pub(crate) const WAL: &str = "beach-walDump";
+pub(crate) const SST: &str = "beach-sstDump";
+pub(crate) const MANIFEST: &str = "beach-manifest";
+
 /// A test's temporary directory. The store is its subdirectory `db`, unless the test chooses
 /// another name.
 pub(crate) struct TestDir {

@@ -1,7 +1,7 @@
 //! The programs' advice leads somewhere, and they read an ambiguous input as its author meant it.
 
-use super::bad_day::{prepared, shell};
 use super::terminal;
+use crate::commands::{prepared, shell};
 use crate::support::TestDir;
 use crate::support::process::Command;
 

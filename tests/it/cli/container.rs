@@ -1,6 +1,6 @@
 //! The programs in a container: as process 1, and under a memory limit.
 
-use super::disk::with_mounts;
+use crate::commands::with_mounts;
 use crate::support::TestDir;
 use crate::support::skips::Need;
 

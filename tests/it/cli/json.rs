@@ -5,7 +5,7 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::inspect::schema::{assert_valid, schemas};
+use crate::cli::schema::{assert_valid, schemas};
 use crate::support::process::Command;
 use crate::support::{BEACH, RunResult, TestDir, bare, operation};
 

@@ -7,8 +7,8 @@ use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::runtime::random::SplitMix64;
 
-use super::bad_day::shell;
-use crate::inspect::schema::assert_valid;
+use crate::cli::schema::assert_valid;
+use crate::commands::shell;
 use crate::support::{TestDir, by_tier};
 
 /// Each history begins at 22:13 UTC on day 318, and lasts two hours. At 23:00 UTC, daylight saving

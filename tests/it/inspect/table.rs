@@ -1,7 +1,5 @@
-//! `beach-sstDump` and its commands.
+//! The reader of SSTables, and the diagnosis of a corrupt SSTable.
 
 mod bit_flips;
-mod builders;
-mod commands;
+pub(crate) mod builders;
 mod doctor;
-mod terminal_view;

@@ -1,8 +1,4 @@
-//! `beach-walDump`, and the byte layout of a WAL.
+//! The reader of WALs, and the byte layout of a WAL.
 
-mod corrupt;
-mod dump;
-mod follow;
 mod hostile;
 mod layout;
-mod views;

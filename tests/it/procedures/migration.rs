@@ -1,11 +1,11 @@
 //! The migration from RocksDB in `docs/other-databases.md`.
 //!
-//! `inspect::foreign::ttl` migrates a TTL database, and `procedures::server` migrates from Redis.
+//! `foreign::ttl` migrates a TTL database, and `procedures::server` migrates from Redis.
 
 use super::Shop;
 use super::store::Contents;
 
-/// The digest is that of RocksDB's own listing of the fixture, as in `inspect::foreign::rocksdb`.
+/// The digest is that of RocksDB's own listing of the fixture, as in `foreign::rocksdb`.
 #[test]
 fn column_families_become_keyspaces_with_the_data_that_rocksdb_lists() {
     let shop = Shop::empty();

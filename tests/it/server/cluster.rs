@@ -30,7 +30,7 @@ use beachdb::{Db, Durability, WriteBatch};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::inspect::schema::assert_valid;
+use crate::cli::schema::assert_valid;
 use crate::server::append_logs::{append, entry, follow};
 use crate::server::http::http_call;
 use crate::server::{Connection, ServerProcess, free_port, init_cluster, until};

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use super::clients::{GO, clients_of};
 use super::http::{HTTP, http_call};
 use super::served;
-use crate::inspect::schema::assert_valid;
+use crate::cli::schema::assert_valid;
 use crate::server::beach;
 use crate::support::RunResult;
 use crate::support::process::Command;

@@ -118,7 +118,7 @@ fn a_running_server_flushes_and_compacts() {
     }
 
     let report = beach(&there, &["compact", "--json"]).out;
-    crate::inspect::schema::assert_valid("compact", &report);
+    crate::cli::schema::assert_valid("compact", &report);
     assert!(report.contains("\"tables\":1,") && report.contains("\"entries\":2,"), "{report}");
     assert_eq!(client.call(&["RANGE", "", ""]), "*2\r\n$1\r\na\r\n$1\r\n2\r\n");
 }

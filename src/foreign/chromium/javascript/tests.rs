@@ -1,4 +1,4 @@
-//! Covers old formats, unknown types and limits. `tests/it/inspect/foreign/chromium_profile.rs` checks each
+//! Covers old formats, unknown types and limits. `tests/it/foreign/chromium_profile.rs` checks each
 //! type against Chromium.
 
 use serde_json::{Value, json};

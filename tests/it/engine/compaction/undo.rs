@@ -1,5 +1,5 @@
 //! The values of a range delete stay on disk for ten minutes, unless one of the stated events comes
-//! first. `cli::delete` runs the undo itself.
+//! first. `commands::data::delete` runs the undo itself.
 
 use super::machine::{Machine, TABLE_SIZE, put, size};
 use super::*;

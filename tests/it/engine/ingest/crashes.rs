@@ -12,7 +12,7 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Error, Result};
 
 use super::assert_no_orphans;
-use crate::crash::every_operation::crash_at_every_operation;
+use crate::engine::every_operation::crash_at_every_operation;
 use crate::engine::history::{DIR, HistoryStep, KeyChange, TINY, Thresholds, content_of, tiny};
 use crate::support::by_tier;
 

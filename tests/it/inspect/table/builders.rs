@@ -14,17 +14,17 @@ use beachdb::{Error, FileId, FileNumber, Level, Result, SeqNo, StoreId, ValueKin
 
 /// A file in memory.
 #[derive(Debug)]
-pub(super) struct MemoryFile {
+pub(crate) struct MemoryFile {
     path: PathBuf,
     bytes: Mutex<Vec<u8>>,
 }
 
 impl MemoryFile {
-    pub(super) fn of(bytes: Vec<u8>) -> MemoryFile {
+    pub(crate) fn of(bytes: Vec<u8>) -> MemoryFile {
         MemoryFile::named("t.sst", bytes)
     }
 
-    pub(super) fn named(path: &str, bytes: Vec<u8>) -> MemoryFile {
+    pub(crate) fn named(path: &str, bytes: Vec<u8>) -> MemoryFile {
         MemoryFile { path: PathBuf::from(path), bytes: Mutex::new(bytes) }
     }
 }
@@ -66,7 +66,7 @@ impl File for MemoryFile {
 }
 
 /// The bytes of a table with these entries.
-pub(super) fn table(
+pub(crate) fn table(
     id: u64,
     block_size: usize,
     compression: Compression,
@@ -98,7 +98,7 @@ pub(super) fn table(
 
 /// Builds an SSTable of 28 entries in several blocks. It has keys with two versions, tombstones,
 /// binary data, and both compressible and incompressible values.
-pub(super) fn small(compression: Compression) -> Vec<u8> {
+pub(crate) fn small(compression: Compression) -> Vec<u8> {
     let entries = (0..24u64).flat_map(|n| {
         let user = format!("shore:{n:03}").into_bytes();
         let value = match n % 4 {
@@ -115,23 +115,23 @@ pub(super) fn small(compression: Compression) -> Vec<u8> {
 
 /// The name and the byte range of one part of an SSTable, as the report gives them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Part {
-    pub(super) name: String,
-    pub(super) offset: u64,
-    pub(super) end: u64,
+pub(crate) struct Part {
+    pub(crate) name: String,
+    pub(crate) offset: u64,
+    pub(crate) end: u64,
 }
 
 /// The result of reading a table.
 #[derive(Debug, Default)]
-pub(super) struct TableReport {
-    pub(super) findings: Vec<Finding>,
+pub(crate) struct TableReport {
+    pub(crate) findings: Vec<Finding>,
     /// Each entry as the offset of its block, its key, its trailer and its value.
-    pub(super) entries: Vec<(u64, Vec<u8>, u64, Vec<u8>)>,
-    pub(super) parts: Vec<Part>,
-    pub(super) corrupt: u64,
+    pub(crate) entries: Vec<(u64, Vec<u8>, u64, Vec<u8>)>,
+    pub(crate) parts: Vec<Part>,
+    pub(crate) corrupt: u64,
 }
 
-pub(super) fn read(bytes: &[u8]) -> Result<TableReport> {
+pub(crate) fn read(bytes: &[u8]) -> Result<TableReport> {
     let (mut read, mut block) = (TableReport::default(), 0);
     let file = MemoryFile::of(bytes.to_vec());
     let totals = read_table(&file, true, &mut |item| {

@@ -1,0 +1,4 @@
+//! The commands that teach BeachDB.
+
+mod bench;
+mod tour;

@@ -1,0 +1,3 @@
+//! The commands that start a server. The tests of a running server are in `server`.
+
+mod ports;

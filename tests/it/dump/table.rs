@@ -1,0 +1,4 @@
+//! `beach-sstDump` and its commands.
+
+mod subcommands;
+mod terminal_view;

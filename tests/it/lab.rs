@@ -1,0 +1,5 @@
+//! BeachDB's campaigns against itself, as `beach-crash` runs them.
+
+mod campaigns;
+mod mutants;
+mod workers;

@@ -1,0 +1,6 @@
+//! How a command reaches its store: which store it uses, its lock, and the disk below it.
+#![allow(clippy::disallowed_methods, reason = "these tests look at files as their owner does")]
+
+mod file_systems;
+mod locks;
+mod store_choice;
