@@ -304,7 +304,7 @@ RUNS = {
         ("tests", "failed"),
         {"BEACH_HOSTILE_CASES": "20000", "BEACH_SEED": str(FIRST_SEED)},
     ),
-    "orderings": script("cargo test-full --test it orderings::", PASSED, ("tests", "failed")),
+    "orderings": script("cargo test-full --test engine orderings::", PASSED, ("tests", "failed")),
     "queue": script("cargo test-full --lib queue_tests", PASSED, ("tests", "failed")),
     "fuzz": {"command": "RUSTC_BOOTSTRAP=1 cargo fuzz run TARGET", "build": False, "run": fuzz},
     "asan": script(".ci/asan", PASSED, ("tests", "failed")),

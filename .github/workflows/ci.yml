@@ -43,7 +43,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
-      - run: cargo test --lib --test it
+      - run: cargo test --lib --test engine --test it
       - run: .ci/slow-tests
       - run: cargo run -- tour
       - run: cargo run --bin beach-crash -- run --dir "$RUNNER_TEMP/crash" --cycles 130

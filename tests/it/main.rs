@@ -1,5 +1,5 @@
-//! The integration tests: one binary. The modules that need a Unix shell, signals or the server do
-//! not run on Windows; `.ci/wine` tests the programs there.
+//! The integration tests of the programs. The modules that need a Unix shell, signals or the server
+//! do not run on Windows; `.ci/wine` tests the programs there.
 
 #[cfg(unix)]
 mod cli;
@@ -8,9 +8,9 @@ mod commands;
 #[cfg(unix)]
 mod crash;
 mod dump;
-mod engine;
 #[cfg(unix)]
 mod foreign;
+mod format_compatibility;
 #[cfg(unix)]
 mod inspect;
 #[cfg(unix)]
@@ -23,6 +23,7 @@ mod repo;
 mod server;
 #[cfg(unix)]
 mod session;
+#[path = "../support/stores/mod.rs"]
 mod stores;
 #[path = "../support/mod.rs"]
 mod support;

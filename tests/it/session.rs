@@ -2,5 +2,8 @@
 #![allow(clippy::disallowed_methods, reason = "these tests look at files as their owner does")]
 
 mod file_systems;
+#[cfg(target_os = "linux")]
+mod full_disk;
 mod locks;
+mod open_files;
 mod store_choice;

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 
-use crate::engine::history::Dice;
+use crate::stores::history::Dice;
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
 use crate::support::{RunResult, TestDir, bare};

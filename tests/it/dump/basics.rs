@@ -16,7 +16,7 @@ use beachdb::vfs::{Access, Vfs};
 use beachdb::{Db, Durability, Error, Options, WriteBatch};
 use serde_json::Value;
 
-use crate::engine::history::{DIR, tiny};
+use crate::stores::history::{DIR, tiny};
 use crate::support::process::Command;
 use crate::support::{MANIFEST, SST, TestDir, WAL, by_tier};
 

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use crate::commands::{prepared, shell};
-use crate::engine::history::Dice;
+use crate::stores::history::Dice;
 use crate::support::{TestDir, by_tier, copy_dir};
 
 /// Fills `$BEACH_DB` with two retained WALs, two SSTables and a live WAL.

@@ -15,7 +15,7 @@ use beachdb::{
     Attributes, Db, Durability, Error, KeyInterval, Options, SeqNo, Snapshot, Strategy, WriteBatch,
 };
 
-use crate::engine::history::{Dice, STRATEGIES, tiny};
+use crate::stores::history::{Dice, STRATEGIES, tiny};
 use crate::support::{by_tier, chosen_seeds};
 
 const KEYS: u64 = 40;

@@ -5,8 +5,8 @@ use std::fs;
 use beachdb::Db;
 
 use super::Shop;
-use crate::engine::history::{Content, DIR, content_of};
-use crate::engine::model::extreme_keys::{ExtremeStore, run_history};
+use crate::stores::extreme_keys::{ExtremeStore, run_history};
+use crate::stores::history::{Content, DIR, content_of};
 use crate::support::{by_tier, chosen_seeds};
 
 /// Each line makes the store `copy`. Only the last line changes `shop`. Its repair may be unable to

@@ -10,7 +10,7 @@ use beachdb::vfs::fault::{FaultVfs, OpKind};
 use beachdb::vfs::os::OsVfs;
 
 use super::{Connection, request, until};
-use crate::engine::movable_clock::MovableClock;
+use crate::stores::movable_clock::MovableClock;
 
 #[derive(Default)]
 struct Stall {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::engine::history::Dice;
+use crate::stores::history::Dice;
 use crate::support::{TestDir, by_tier, chosen_seeds};
 
 #[test]

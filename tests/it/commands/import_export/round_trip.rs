@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-use crate::engine::history::Dice;
+use crate::stores::history::Dice;
 use crate::support::process::Command;
 use crate::support::{TestDir, by_tier, chosen_seeds};
 

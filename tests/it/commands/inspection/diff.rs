@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use beachdb::Db;
 use serde_json::Value;
 
-use crate::engine::history::Dice;
+use crate::stores::history::Dice;
 use crate::stores::random::{History, Pairs, bytes};
 use crate::support::{BEACH, RunResult, TestDir, by_tier};
 

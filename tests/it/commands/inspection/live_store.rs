@@ -17,7 +17,7 @@ use beachdb::inspect::{Finding, live_files};
 use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Durability, Error, Options, WriteBatch};
 
-use crate::engine::history::Dice;
+use crate::stores::history::Dice;
 use crate::support::{BEACH, MANIFEST, SST, TestDir, WAL, by_tier};
 
 /// How many times to open the store while the writer is active.

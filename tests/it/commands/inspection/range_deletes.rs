@@ -2,7 +2,7 @@
 
 use beachdb::{Db, Durability, Options, WriteBatch};
 
-use crate::engine::history::{Dice, content_of};
+use crate::stores::history::{Dice, content_of};
 use crate::stores::random::{Pairs, bytes};
 use crate::support::{BEACH, TestDir, by_tier};
 

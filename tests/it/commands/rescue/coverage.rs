@@ -8,7 +8,7 @@ use beachdb::{Durability, Error, WriteBatch};
 
 use beachdb::inspect::coverage::{Bytes, coverage};
 
-use crate::engine::history::{DIR, tiny};
+use crate::stores::history::{DIR, tiny};
 use crate::support::{BEACH, TestDir, by_tier};
 
 /// Returns the coverage totals of the store in `DIR`, and the total size of its files.

@@ -9,7 +9,7 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Durability, Options, WriteBatch};
 use serde_json::Value;
 
-use crate::engine::history::{DIR, tiny};
+use crate::stores::history::{DIR, tiny};
 
 use crate::support::{BEACH, MANIFEST, RunResult, SST, TestDir, WAL};
 

@@ -10,7 +10,7 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 use beachdb::{Error, Options};
 
-use crate::engine::history::{DIR, content_of};
+use crate::stores::history::{DIR, content_of};
 use crate::stores::random::Pairs;
 use crate::support::{BEACH, SST, TestDir, by_tier};
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use crate::engine::zstd::{order, put_orders};
+use crate::stores::orders::{order, put_orders};
 use crate::support::process::Command;
 use crate::support::{RunResult, TestDir};
 

@@ -9,7 +9,7 @@ use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{Durability, Options, WriteBatch};
 
-use crate::engine::history::DIR;
+use crate::stores::history::DIR;
 use crate::support::WAL;
 use crate::support::process::Command;
 

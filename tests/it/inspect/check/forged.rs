@@ -14,7 +14,7 @@ use beachdb::vfs::Vfs;
 use beachdb::vfs::sim::SimVfs;
 
 use super::{busy_store, corruption, files, is_wal, options};
-use crate::engine::history::DIR;
+use crate::stores::history::DIR;
 
 /// Replaces the manifest with a new one of the same name, padded to the size that the WALs promise.
 /// Its first edit has the whole state, as modified by `change`.

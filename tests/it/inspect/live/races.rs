@@ -16,7 +16,7 @@ use beachdb::vfs::fault::{FaultVfs, OpKind};
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Error};
 
-use crate::engine::history::{DIR, tiny};
+use crate::stores::history::{DIR, tiny};
 
 fn open(sim: &SimVfs) -> Db {
     tiny(sim.clone(), &InlineRuntime::new(1)).open(DIR).expect("a store")
