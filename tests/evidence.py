@@ -299,7 +299,7 @@ RUNS = {
         ("flips", "bytes", "files"),
     ),
     "hostile": script(
-        "cargo test-full --test it hostile::",
+        "cargo test-full --lib lab::fuzz::",
         PASSED,
         ("tests", "failed"),
         {"BEACH_HOSTILE_CASES": "20000", "BEACH_SEED": str(FIRST_SEED)},

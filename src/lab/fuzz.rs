@@ -1,5 +1,5 @@
 //! The fuzz targets: they feed arbitrary bytes, files and directories to the code that reads them.
-//! The tests for malformed files call them too.
+//! The unit tests run them on their corpus.
 //!
 //! Invariants:
 //! - A target accepts any bytes and returns. Its work is bounded by the input size, and by the
@@ -21,6 +21,9 @@ mod foreign;
 mod lua;
 mod plan;
 mod seal;
+#[cfg(test)]
+#[cfg(feature = "cli")]
+mod tests;
 
 use std::path::Path;
 use std::sync::Arc;

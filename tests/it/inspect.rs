@@ -2,8 +2,6 @@
 #![allow(clippy::disallowed_methods, reason = "these tests prepare files for the tools")]
 
 pub(crate) mod check;
-#[cfg(feature = "fuzz")]
-mod hostile;
 mod live;
 mod rewind;
 pub(crate) mod table;

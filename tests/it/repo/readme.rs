@@ -8,7 +8,8 @@
 //! the comment `<!-- numbers vary -->`, any number in the output may differ from the page.
 //!
 //! A page starts a server as a user would, with `beach -q … serve … &` and the default ports. The test gives that
-//! server free ports instead, and waits for it.
+//! server free ports instead, and waits for it. Two pages run at a time, so a page must use no other fixed port, and
+//! no fixed path outside its directory.
 //!
 //! A page can abridge an output. A line that is only `…` stands for any number of lines, and `…`
 //! within a line stands for any text. The programs print `…` too, where they shorten a key. Within a
@@ -24,7 +25,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::tidy::Tree;
 use crate::support::process::Command;
@@ -48,6 +52,9 @@ const VARYING: &[&str] = &[
     "checksum is ########, expected ########",
     "(stored ########, computed ########)",
 ];
+
+/// How many pages run at the same time.
+const CONCURRENT_PAGES: usize = 2;
 
 /// Separates the sessions of a page.
 const NEW_SESSION: &str = "<!-- new session -->\n";
@@ -339,6 +346,32 @@ fn run_session(name: &str, session: &str) -> Outcome {
     outcome
 }
 
+/// Runs the sessions of a page in order, and returns their failures. With `is_updating`, it rewrites
+/// the outdated outputs instead of reporting them.
+fn check_page(name: &str, page: &str, is_updating: bool) -> Vec<String> {
+    let mut wrong = Vec::new();
+    let mut sessions = Vec::new();
+    for session in page.split(NEW_SESSION) {
+        if !can_run(session) {
+            sessions.push(session.to_owned());
+            continue;
+        }
+        let Outcome { outdated, failures, corrected } = run_session(name, session);
+        if !is_updating {
+            wrong.extend(outdated);
+        }
+        wrong.extend(failures);
+        sessions.push(corrected);
+    }
+
+    let corrected = sessions.join(NEW_SESSION);
+    if is_updating && corrected != page {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
+        fs::write(path, corrected).expect("written");
+    }
+    wrong
+}
+
 #[test]
 fn every_page_shows_what_its_commands_print() {
     let tree = Tree::repository();
@@ -353,27 +386,27 @@ fn every_page_shows_what_its_commands_print() {
     assert!(pages.iter().any(|(name, _)| *name == chosen), "{chosen} has no commands");
     let is_updating = std::env::var_os("UPDATE_GOLDEN").is_some();
 
-    let mut wrong = Vec::new();
-    for (name, page) in pages.into_iter().filter(|(name, _)| runs_all || *name == chosen) {
-        let mut sessions = Vec::new();
-        for session in page.split(NEW_SESSION) {
-            if !can_run(session) {
-                sessions.push(session.to_owned());
-                continue;
-            }
-            let Outcome { outdated, failures, corrected } = run_session(name, session);
-            if !is_updating {
-                wrong.extend(outdated);
-            }
-            wrong.extend(failures);
-            sessions.push(corrected);
+    let chosen = pages.into_iter().filter(|(name, _)| runs_all || *name == chosen);
+    let queue = Mutex::new(chosen);
+    let wrong = Mutex::new(Vec::new());
+    let work = || {
+        loop {
+            let Some((name, page)) = queue.lock().next() else { return };
+            let found = check_page(name, page, is_updating);
+            wrong.lock().extend(found);
         }
-        let corrected = sessions.join(NEW_SESSION);
-        if is_updating && corrected != page {
-            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
-            fs::write(path, corrected).expect("written");
+    };
+
+    // A skip is recorded under the name of its thread, so each worker gets the name of this test.
+    let test_name = thread::current().name().expect("the name of this test").to_owned();
+    thread::scope(|scope| {
+        for _ in 0..CONCURRENT_PAGES {
+            let worker = thread::Builder::new().name(test_name.clone());
+            worker.spawn_scoped(scope, work).expect("a thread");
         }
-    }
+    });
+
+    let wrong = wrong.into_inner();
     let remedy = "UPDATE_GOLDEN=1 cargo test-full --test it readme:: rewrites the outputs that are \
                   not abridged";
     assert!(wrong.is_empty(), "\n{}\n{remedy}", wrong.join("\n"));

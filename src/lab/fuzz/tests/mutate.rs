@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use beachdb::runtime::random::SplitMix64;
+use crate::runtime::random::SplitMix64;
 
 /// Boundary values to write over a length or an offset.
 const BOUNDARY_VALUES: [u64; 12] = [

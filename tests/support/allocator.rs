@@ -1,5 +1,5 @@
-//! A global allocator that records the largest allocation of each thread. All integration tests use
-//! it, at the cost of one comparison per allocation.
+//! A global allocator that records the largest allocation of each thread, for the tests of the fuzz
+//! corpus. All unit tests use it, at the cost of one comparison per allocation.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe to implement; this one only looks at sizes")]
 

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use beachdb::foreign::format::table::unpack::Unpacker;
-use beachdb::foreign::format::table::{ForeignFooter, ForeignHandle};
-use beachdb::format::block::{self, Block};
-use beachdb::format::edit::Edit;
-use beachdb::format::frame::{self, BatchPayload, Decoded};
-use beachdb::format::header::{FileKind, HEADER_SIZE, Header};
-use beachdb::format::table::{FOOTER_SIZE, Footer, Handle};
+use crate::foreign::format::table::unpack::Unpacker;
+use crate::foreign::format::table::{ForeignFooter, ForeignHandle};
+use crate::format::block::{self, Block};
+use crate::format::edit::Edit;
+use crate::format::frame::{self, BatchPayload, Decoded};
+use crate::format::header::{FileKind, HEADER_SIZE, Header};
+use crate::format::table::{FOOTER_SIZE, Footer, Handle};
 
 /// A seed input: its target, its name and its bytes.
 type Seed = (&'static str, String, Vec<u8>);

@@ -2,10 +2,11 @@
 //! in `fuzz/corpus` and mutations of them, and must not panic or hang.
 //!
 //! `BEACH_HOSTILE_CASES=100000` sets the number of mutations for each target. A failing input is
-//! saved in the temporary directory, so that it can be added to the corpus.
+//! saved beside the test program, so that it can be added to the corpus.
 
 #![allow(clippy::disallowed_methods, reason = "tests read examples and note failures")]
 
+#[path = "../../../tests/support/allocator.rs"]
 mod allocator;
 mod mutate;
 mod seeds;
@@ -15,8 +16,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use beachdb::lab::fuzz::{FuzzTarget, TARGETS};
-
+use super::{FuzzTarget, TARGETS};
 use crate::support::by_tier;
 
 /// The limit for one allocation, in bytes. It is far more than any corpus input needs, and far less
@@ -66,7 +66,8 @@ fn run((name, target): FuzzTarget, bytes: &[u8]) -> Result<(), String> {
     } else {
         return Ok(());
     };
-    let kept = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("hostile-{name}"));
+    let program = std::env::current_exe().expect("the path of this program");
+    let kept = program.with_file_name(format!("hostile-{name}"));
     let _ = fs::write(&kept, bytes);
     Err(format!("{name} {why}; the bytes are in {}", kept.display()))
 }
@@ -123,7 +124,7 @@ fn a_target_that_breaks_is_reported() {
 
 /// `TARGETS` and `fuzz/fuzz_targets` have the same names, and the corpus is within its size limit.
 #[test]
-#[cfg_attr(windows, ignore = "two targets need the server")]
+#[cfg_attr(not(all(feature = "server", unix)), ignore = "two targets need the server")]
 fn every_target_is_fuzzed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz");
     let manifest =
@@ -149,7 +150,7 @@ fn every_target_is_fuzzed() {
     assert!(size <= CORPUS_SIZE_MAX, "the examples have {size} bytes");
 }
 
-/// Regenerates the corpus from `fixtures`: `cargo test --test it write_the_examples -- --ignored`.
+/// Regenerates the corpus from `fixtures`: `cargo test --lib write_the_examples -- --ignored`.
 #[test]
 #[ignore = "changes the repository"]
 fn write_the_examples() {
