@@ -459,7 +459,7 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Returns the newest backup that is older than `backup` and has no hard link to the corrupt file
-/// `damaged`.
+/// `corrupt`.
 #[must_use]
 pub fn older(backup: &Path, corrupt: &Path) -> Option<PathBuf> {
     let name = backup.file_name()?;

@@ -242,7 +242,7 @@ impl<'o> Dump<'o> {
         self.elsewhere.push(found);
     }
 
-    /// Returns the color and the verdict of a terminal view's last line. `damaged` is the number of corrupt
+    /// Returns the color and the verdict of a terminal view's last line. `corrupt` is the number of corrupt
     /// places that this line states already, and `intact` is its text for no problem at all.
     fn verdict(&self, corrupt: u64, intact: &'static str) -> (Style, Option<&'static str>) {
         let is_corrupt = self.status == Status::Corruption || corrupt > 0;

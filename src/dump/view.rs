@@ -32,7 +32,7 @@ pub(super) trait FrameView {
         Ok(())
     }
 
-    /// Prints the remains of an older WAL in a recycled file. `log` is its number, if that is known.
+    /// Prints the remains of an older WAL in a recycled file. `wal` is its number, if that is known.
     fn remains(
         &mut self,
         _: &mut Dump<'_>,

@@ -200,16 +200,16 @@ impl Salvage<'_> {
     fn frame(&mut self, frame: &WalFrame<'_>) -> Result<()> {
         match frame.content {
             WalRecord::Nonsense => {
-                self.leave_out(frame.offset, frame.size, /* is_damage */ true)
+                self.leave_out(frame.offset, frame.size, /* is_corruption */ true)
             }
             WalRecord::Batch(payload, count) => {
                 let expected = self.last.map_or(payload.first, |last| last.plus(1));
                 if payload.first < expected {
-                    self.leave_out(frame.offset, frame.size, /* is_damage */ true);
+                    self.leave_out(frame.offset, frame.size, /* is_corruption */ true);
                     return Ok(());
                 }
                 if payload.first > expected {
-                    self.leave_out(frame.offset, 0, /* is_damage */ true);
+                    self.leave_out(frame.offset, 0, /* is_corruption */ true);
                 }
 
                 self.last = Some(SeqNo((payload.first.0 + count).saturating_sub(1)));

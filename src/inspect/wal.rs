@@ -99,7 +99,7 @@ pub struct WalTotals {
     /// The highest offset that any frame records as synced.
     #[serde(skip)]
     pub promised: u64,
-    /// Whether the last frame marks the end of the log.
+    /// Whether the last frame marks the end of the WAL.
     #[serde(skip)]
     pub is_ended: bool,
     /// The frames before the first unreadable region.

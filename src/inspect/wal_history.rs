@@ -35,7 +35,7 @@ pub struct WalHistory {
 /// A WAL and the range of operations that it holds.
 #[derive(Debug)]
 pub struct PastWal {
-    /// The WAL. If recovery determined its end, `log.expect.end` holds that offset, even for a
+    /// The WAL. If recovery determined its end, `wal.expect.end` holds that offset, even for a
     /// retained WAL. Bytes after the end are ignored.
     pub wal: StoreWal,
     /// The sequence numbers of the operations up to the WAL's end or first unreadable region. These

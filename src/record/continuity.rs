@@ -41,7 +41,7 @@ impl WalEnding {
     }
 }
 
-/// Classifies the WAL at `index`. `logs` must be ordered oldest first.
+/// Classifies the WAL at `index`. `wals` must be ordered oldest first.
 pub(crate) fn continuity(wals: &[WalEnding], index: usize) -> WalContinuity {
     if wals[index].is_complete() {
         return WalContinuity::Complete;

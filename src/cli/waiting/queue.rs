@@ -33,7 +33,7 @@ pub(super) fn wait_in_queue(path: &Path, time_left: impl Fn() -> Option<Duration
         if let Some(ticket) = &ticket {
             ticket.show_life();
         }
-        // A holder that waits for input notices this read, and releases the store: see `store::pause`.
+        // A holder that waits for input notices this read, and releases the store: see `session::pause`.
         let _ = OsVfs.open(path, Access::Read).and_then(|file| read_all(&*file, 1));
         time_left()
     };

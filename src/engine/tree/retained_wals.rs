@@ -72,10 +72,10 @@ impl RetainedWals {
         }
     }
 
-    /// Retains `logs`, the WALs that an edit has just dropped, even if they exceed the size limit.
+    /// Retains `wals`, the WALs that an edit has just dropped, even if they exceed the size limit.
     /// Older retained WALs are kept as far as they fit into the limit, and the rest are removed.
     ///
-    /// If the store `is_closing`, `logs` do not count towards that limit. Without the flush they
+    /// If the store `is_closing`, `wals` do not count towards that limit. Without the flush they
     /// would have stayed live, beside all the older WALs.
     pub(crate) fn keep(&self, files: &FileManager, wals: &[FileNumber], is_closing: bool) {
         let vfs = &*files.vfs;

@@ -55,7 +55,7 @@ fn totals_if_wal(read: Result<WalTotals>) -> Result<WalTotals> {
     }
 }
 
-/// Patches `log` so that reads correct the flipped bits that its checksums locate. Returns the
+/// Patches `wal` so that reads correct the flipped bits that its checksums locate. Returns the
 /// findings for those bits.
 pub(super) fn correct_flips(wal: &mut StoreWal) -> Result<Vec<Finding>> {
     let mut patches = BTreeMap::new();

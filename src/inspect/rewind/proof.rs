@@ -73,7 +73,7 @@ impl TableSet {
     }
 
     /// Returns the findings that are corruption, from `found` and from those not yet reported.
-    /// Records their keys in `damaged`.
+    /// Records their keys in `corrupt`.
     pub(super) fn take_corruption(&mut self, mut found: Vec<Finding>) -> Vec<Finding> {
         found.append(&mut self.findings);
         found.retain(Finding::is_corruption);

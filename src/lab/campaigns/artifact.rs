@@ -152,7 +152,7 @@ impl Artifact {
         format!(
             "/// {}: expected {}.\n#[test]\nfn regression() {{\n    let artifact = r##\"{}\"##;\n    \
              let json = serde_json::from_str(artifact).expect(\"JSON\");\n    \
-             let artifact = beachdb::lab::sim::artifact::Artifact::from_json(&json).expect(\"an artifact\");\n    \
+             let artifact = beachdb::lab::campaigns::artifact::Artifact::from_json(&json).expect(\"an artifact\");\n    \
              assert_eq!(artifact.replay(), Ok(()));\n}}\n",
             self.cause,
             self.broken.expected,

@@ -73,7 +73,7 @@ pub(super) struct DurableHistory {
 }
 
 impl DurableHistory {
-    /// Starts at `offset` in the WAL `log`, with the manifest that was current when that WAL was
+    /// Starts at `offset` in the WAL `wal`, with the manifest that was current when that WAL was
     /// created.
     pub(super) fn open(dir: &FeedDir, wal: FileNumber, offset: u64) -> Result<DurableHistory> {
         let current = current_manifest(dir)?;
@@ -91,7 +91,7 @@ impl DurableHistory {
     }
 
     /// Records the synced offsets of a WAL and a manifest, and reads the manifest up to its synced
-    /// offset. The caller must obtain `log` before `manifest`, or both at once.
+    /// offset. The caller must obtain `wal` before `manifest`, or both at once.
     pub(super) fn record_promises(
         &mut self,
         dir: &FeedDir,
@@ -105,7 +105,7 @@ impl DurableHistory {
         Ok(())
     }
 
-    /// Reads manifest edits up to the edit that dropped `log`, a WAL whose file is gone. That edit
+    /// Reads manifest edits up to the edit that dropped `wal`, a WAL whose file is gone. That edit
     /// is safe to read, because it was durable before the file was removed.
     pub(super) fn read_until_dropped(&mut self, dir: &FeedDir, wal: FileNumber) -> Result<()> {
         let is_live = |durable: &Self| {
