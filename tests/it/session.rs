@@ -6,4 +6,6 @@ mod file_systems;
 mod full_disk;
 mod locks;
 mod open_files;
+#[cfg(feature = "server")]
+pub(crate) mod server_changes;
 mod store_choice;

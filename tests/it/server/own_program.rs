@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use super::ServerProcess;
-use crate::support::RunResult;
 use crate::support::process::Command;
+use crate::support::{RunResult, TestDir};
 
 const BEACH: &str = env!("CARGO_BIN_EXE_beach");
 const BEACH_SERVER: &str = env!("CARGO_BIN_EXE_beach-server");
@@ -147,4 +147,48 @@ fn beach_server_accepts_the_commands_of_beach() {
         RunResult::of_text(command.current_dir(home.path()).args(["--db", "shop", "incr", "a"]));
     assert_eq!((status, out.as_str()), (0, "1\n"));
     assert!(include_str!("../../../Cargo.toml").contains("default-run = \"beach-server\""));
+}
+
+#[test]
+fn beach_server_serves_if_it_gets_only_options() {
+    let dir = TestDir::with(&[("tide", "low")]);
+    dir.file("server.conf", "db db\nlisten 127.0.0.1:0\n");
+    for (words, variables) in [
+        (&["--db", "db", "--listen", "127.0.0.1:0"][..], &[][..]),
+        (&["--listen=127.0.0.1:0", "-q", "--db=db"], &[]),
+        (&["--config", "server.conf"], &[]),
+        (&["--db", "db"], &[("BEACH_LISTEN", "127.0.0.1:0")]),
+        (&[], &[("BEACH_LISTEN", "127.0.0.1:0"), ("BEACH_DB", "db")]),
+    ] {
+        let mut command = dir.command(BEACH_SERVER);
+        command.args(words).envs(variables.iter().copied());
+        let server = ServerProcess::run(command, /* has_http */ false);
+        assert_eq!(server.connect().call(&["GET", "tide"]), "$3\r\nlow\r\n", "{words:?}");
+    }
+}
+
+#[test]
+fn the_help_of_beach_server_begins_with_serving() {
+    let dir = TestDir::new();
+    for option in ["-h", "--help"] {
+        let help = dir.tool(BEACH_SERVER, &[option]).expect(0).out;
+        assert!(help.starts_with("Serve a store"), "{help}");
+        assert!(
+            help.contains("Usage: beach-server --db DIR") && help.contains("--listen"),
+            "{help}"
+        );
+    }
+    for words in [&["put", "--help"][..], &["help", "put"]] {
+        assert!(dir.tool(BEACH_SERVER, words).expect(0).out.starts_with("Store a value"));
+    }
+    assert!(dir.tool(BEACH_SERVER, &["--version"]).expect(0).out.contains("store format"));
+}
+
+/// As the argument of `serve`, each of these words would name a new store.
+#[test]
+fn beach_server_takes_no_misspelt_or_misplaced_command_for_a_store() {
+    let dir = TestDir::new();
+    dir.tool(BEACH_SERVER, &["tuor"]).expect(2).stderr_has("'tour'");
+    dir.tool(BEACH_SERVER, &["--listen", "127.0.0.1:0", "serve"]).expect(2).stderr_has("--db DIR");
+    assert_eq!(fs::read_dir(dir.root()).expect("a listing").count(), 0);
 }

@@ -157,3 +157,24 @@ fn the_databases_of_a_store_that_was_swapped_survive_a_handover() {
         assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).code, 0);
     }
 }
+
+/// A follower has forwarded these clients to its leader, and a stopping leader forwards them to the next.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_stopping_member_answers_every_request_that_a_local_client_could_send() {
+    let mut servers = TestCluster::stable(3);
+    let mut count = 0;
+    for is_leader in [false, true] {
+        let leader = servers.leader();
+        let number = if is_leader { leader } else { leader % 3 + 1 };
+        let mut server = servers.running[number - 1].take().expect("it runs");
+        count +=
+            crate::session::server_changes::count_answered_writes(&servers.dir(number), || {
+                server.process.signal(Signal::TERM);
+                assert!(server.process.wait().expect("a status").success());
+            });
+        servers.start(number, &PATIENT);
+        servers.wait_for_voters(3);
+    }
+    assert_eq!(servers.call(1, &["INCRBY", "orders", "0"]), format!(":{count}\r\n"));
+}
