@@ -196,7 +196,7 @@ fn dispatch<const HAS_SERVER: bool>(
         Verb::Keyspaces { drop: Some(name), .. } => keyspaces::drop(name, session, out),
         Verb::Keyspaces { set_name: Some(words), .. } => keyspaces::set_name(words, session, out),
         Verb::Changes { since, follow } => {
-            changes::changes(args, since.as_deref(), *follow, session, out)
+            changes::changes(since.as_deref(), *follow, session, out)
         }
         Verb::Config { changes } => config::config(args, changes, session, out),
         Verb::Flush => flush::flush(session, out),

@@ -57,7 +57,9 @@ pub(crate) use keyspaces::{
     Catalog, check_keyspace, check_named_keyspace, existing_keyspace, keyspace, nearest,
     surviving_names,
 };
-pub(crate) use local::{Ending, IfMissing, Opening, durability, exclude_writers, lock_and_open};
+#[cfg(all(feature = "server", unix))]
+pub(crate) use local::lock_and_open;
+pub(crate) use local::{Ending, IfMissing, Opening, durability, exclude_writers};
 pub(crate) use native::view;
 pub(crate) use needs::{Needs, Route, UnknownKeyspace};
 pub(crate) use recovery::{report_dropped, report_recovery};

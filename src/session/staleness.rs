@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use super::Session;
 use crate::Db;
 use crate::cli::{CliResult, CommandError, Output, waiting};
 use crate::cluster::{AWAITS_SNAPSHOT, CUT_OFF, ClusterStatus, awaits_snapshot, is_member_store};
@@ -73,12 +74,14 @@ pub(crate) struct FeedMonitor {
 }
 
 impl FeedMonitor {
-    /// Fails if the member is cut off from its cluster. If its server does not respond, only warns
-    /// once, because the server may be restarting.
-    pub(crate) fn check(&mut self, dir: &Path, out: &mut Output) -> CliResult<()> {
-        if self.checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+    /// Fails if the member is cut off from its cluster, unless `--allow-stale` is given. If its server does not
+    /// respond, only warns once, because the server may be restarting.
+    pub(crate) fn check(&mut self, session: &Session, out: &mut Output) -> CliResult<()> {
+        let is_recent = self.checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL);
+        if session.options.allow_stale || is_recent {
             return Ok(());
         }
+        let dir = session.dir()?;
         if !is_member_store(dir) {
             self.checked_at = Some(waiting::now());
             return Ok(());

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use crate::cli::{CliResult, Output, Status, fields};
-use crate::commands::args::Args;
 use crate::session::Session;
 use crate::text::changes::ChangeLines;
 
@@ -11,7 +10,6 @@ use crate::text::changes::ChangeLines;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) fn changes(
-    args: &Args,
     since: Option<&str>,
     follow: bool,
     session: &Session,
@@ -47,9 +45,7 @@ pub(crate) fn changes(
         if change.is_none() {
             out.flush_stdout()?;
             #[cfg(all(feature = "server", unix))]
-            if !args.store.allow_stale {
-                monitor.check(args.store.dir()?, out)?;
-            }
+            monitor.check(session, out)?;
             if !follow {
                 break;
             }

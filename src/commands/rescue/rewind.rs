@@ -1,7 +1,7 @@
 //! `rewind`: point-in-time recovery. Prints or applies the operations that restore keys to their
 //! earlier values.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
@@ -158,7 +158,11 @@ fn save_and_apply(
 /// Makes a server with a nearly full disk drop its old values, now that the undo file has them. Only a
 /// delete does that, on every member of a cluster, so this function deletes a key that does not exist.
 #[cfg(all(feature = "server", unix))]
-fn ask_server_for_space(undo_file: &Path, session: &Session, out: &mut Output) -> CliResult<()> {
+fn ask_server_for_space(
+    undo_file: &std::path::Path,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult<()> {
     use crate::operation::{Operation, PendingBatch};
 
     let key = undo_file.file_name().unwrap_or_default().as_encoded_bytes().to_vec();

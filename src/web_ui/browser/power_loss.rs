@@ -142,6 +142,6 @@ pub(super) fn report(
     let dropped = recovery.dropped.iter();
     let dropped: Vec<_> = dropped.map(|it| fields!(name: name(&it.path), offset: it.offset, size: it.bytes, reason: it.reason.clone())).collect();
     object(
-        &fields!(files: files, removed, dropped: dropped, logs: recovery.wals, replayed: recovery.replayed_bytes, put),
+        &fields!(files: files, removed, dropped: dropped, logs: recovery.logs, replayed: recovery.replayed_bytes, put),
     )
 }
