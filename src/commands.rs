@@ -10,7 +10,7 @@
 //! | `serving` | `serve`, `cluster`, `user` and `cert` |
 //! | `learning` | `tour`, `play`, `bench`, `man` and `completions` |
 //!
-//! A command reaches its store only through its `Session`.
+//! The module `session` decides how a command reaches its store.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 mod data;

@@ -1,7 +1,5 @@
 //! The table of the commands of `beach`. Help, routing, warnings and suggestions derive from it.
 
-use std::ffi::OsStr;
-
 use strum::VariantArray as _;
 
 use crate::cli::args::GlobalOption;
@@ -281,9 +279,9 @@ pub(crate) fn rows() -> impl Iterator<Item = Row> {
     Command::VARIANTS.iter().map(|command| command.row())
 }
 
-/// Whether this first word of a command is only in `beach-server`.
-pub(crate) fn needs_server(word: &OsStr) -> bool {
-    rows().any(|row| row.binary == Binary::InServer && word == row.verb())
+/// The first words of the commands that only `beach-server` contains.
+pub(crate) fn server_commands() -> impl Iterator<Item = &'static str> {
+    rows().filter(|row| row.binary == Binary::InServer).map(|row| row.verb())
 }
 
 /// Lists the selected commands for a message, as in `put, del and load without --sorted`.

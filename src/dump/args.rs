@@ -40,13 +40,7 @@ impl DumpProgram {
 const DUMP_PROGRAM: Program = Program {
     uses,
     if_closed: |command| if command.is_empty() { IfClosed::Ends } else { IfClosed::Finishes },
-    tip: |error, typed, _, _| {
-        if error.kind() == clap::error::ErrorKind::ArgumentConflict {
-            None
-        } else {
-            option_tip(typed)
-        }
-    },
+    tip,
     ..Program::PLAIN
 };
 
@@ -73,4 +67,11 @@ fn uses(command: &str, option: GlobalOption) -> bool {
         GlobalOption::Decode => command == "get",
         _ => !matches!(command, "salvage" | "summarize"),
     }
+}
+
+fn tip(error: &clap::Error, typed: &str, _: &clap::Command, _: &[OsString]) -> Option<String> {
+    if error.kind() == clap::error::ErrorKind::ArgumentConflict {
+        return None;
+    }
+    option_tip(typed)
 }

@@ -124,7 +124,12 @@ pub(super) fn unknown_outcome(reply: &str) -> Option<CommandError> {
 /// Converts an error of a connection on which a write has been sent.
 pub(super) fn unanswered(error: io::Error) -> CommandError {
     let what = "could not talk to the server that has the store open, so the outcome of the request is unknown";
-    CommandError::Stream(what.to_owned(), with_time_limit(error))
+    let cause = if is_timeout(&error) {
+        io::Error::other(format!("no reply within --wait plus {REPLY_MARGIN:?}"))
+    } else {
+        error
+    };
+    CommandError::Stream(what.to_owned(), cause)
 }
 
 /// Converts an error of a connection on which no write is waiting for its reply.
@@ -132,14 +137,12 @@ fn without_effect(error: io::Error) -> CommandError {
     if is_closed(&error) {
         return CommandError::Disconnected(error);
     }
-    CommandError::trying("talk to the server that has the store open")(with_time_limit(error))
-}
-
-fn with_time_limit(error: io::Error) -> io::Error {
     if is_timeout(&error) {
-        return io::Error::other(format!("no reply within --wait plus {REPLY_MARGIN:?}"));
+        return CommandError::Vacuous(format!(
+            "the server gave no reply within --wait plus {REPLY_MARGIN:?}, and the request has changed nothing"
+        ));
     }
-    error
+    CommandError::trying("talk to the server that has the store open")(error)
 }
 
 /// Whether an error means that the server has closed the connection.

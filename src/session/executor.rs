@@ -205,8 +205,8 @@ impl<'s> Executor<'s> {
         })
     }
 
-    /// Like [`Executor::with_writer`], for work that only reads. After a write, it never waits for the lock:
-    /// if that failed, a script would repeat the write.
+    /// Like [`Executor::with_writer`], for work that only reads. After a write, it reads the files if the
+    /// server has stopped or hangs, and never waits for the lock: after status 4, a script would repeat the write.
     fn query<T>(
         &mut self,
         out: &mut Output,
@@ -216,7 +216,7 @@ impl<'s> Executor<'s> {
             return self.with_writer(out, work);
         }
         match self.session.with_chosen_route(out, &mut work) {
-            None | Some(Err(CommandError::Disconnected(_))) => {
+            None | Some(Err(CommandError::Disconnected(_) | CommandError::Vacuous(_))) => {
                 let dir = self.session.dir()?;
                 work(Writer::Local(&waiting::retry_while_moved(|| Db::open_read_only(dir))?), out)
             }

@@ -209,6 +209,26 @@ impl<'s> NativeStore<'s> {
         }
     }
 
+    /// Returns the server's text for each request. Returns `None` if there is no server, or if a reply takes
+    /// longer than `wait`.
+    #[cfg(all(feature = "server", unix))]
+    pub(crate) fn server_reports<const N: usize>(
+        self,
+        requests: [&[&str]; N],
+        wait: std::time::Duration,
+    ) -> Option<[String; N]> {
+        let mut server =
+            super::connection::Connection::open_briefly(self.session.dir().ok()?, wait)?;
+        let mut reports = Vec::new();
+        for request in requests {
+            let Ok(crate::server::RespValue::Bytes(text)) = server.query(request) else {
+                return None;
+            };
+            reports.push(String::from_utf8(text?).ok()?);
+        }
+        reports.try_into().ok()
+    }
+
     /// Asks the server, if one is running, to sync its buffered writes. Waits up to `--wait` for that.
     pub(crate) fn request_sync(self) -> CliResult<()> {
         #[cfg(all(feature = "server", unix))]

@@ -76,7 +76,7 @@ impl ProgramArgs for Args {
         other_programs: OTHER_PROGRAMS,
         uses,
         is_destructive,
-        is_unix_only: |name| command_table::needs_server(name.as_ref()),
+        is_unix_only: |name| command_table::server_commands().any(|it| it == name),
         tip,
         ..Program::PLAIN
     };

@@ -11,7 +11,7 @@ use clap::error::ErrorKind;
 use super::spellings::STORE_DIR;
 use super::{Args, config, short_commands};
 use crate::cli::args::{ClapResult, ProgramArgs as _, apply_color, definition, help};
-use crate::commands::command_table::needs_server;
+use crate::commands::command_table::server_commands;
 
 const ABOUT: &str = "\
 Serve a store to Redis and HTTP clients until interrupted, as `beach serve` does.
@@ -25,10 +25,11 @@ const USAGE: &str = "beach-server --db DIR [OPTIONS]
 /// Whether a command line names a command that only `beach-server` contains.
 pub(crate) fn names_server_command(words: &[OsString]) -> bool {
     // A key may have such a name too. The complete definition would make its command much slower.
-    if !words.iter().any(|word| needs_server(word)) || short_commands::parse(words).is_some() {
+    let has_name = server_commands().any(|name| words.iter().any(|word| word == name));
+    if !has_name || short_commands::parse(words).is_some() {
         return false;
     }
-    command_of(words).is_some_and(|name| needs_server(name.as_ref()))
+    command_of(words).is_some_and(|name| server_commands().any(|it| it == name))
 }
 
 fn command_of(words: &[OsString]) -> Option<String> {

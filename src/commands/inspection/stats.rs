@@ -24,7 +24,7 @@ pub(crate) fn stats(
 ) -> CliResult {
     match options.watch {
         Some(every) if cfg!(not(target_family = "wasm")) => {
-            return watch::watch(args, every, options.count, out);
+            return watch::watch(args, session.native(), every, options.count, out);
         }
         Some(_) => return Err(CommandError::needs_the_program()),
         None => {}

@@ -46,11 +46,12 @@ fn reads_use_the_files_and_writes_give_up_while_the_server_is_suspended() {
     assert_eq!(server.connect().call(&["GET", "tide"]), "$3\r\nlow\r\n");
 }
 
-/// Answers `PING`, and nothing else. After `COMPACT`, it answers once `delay` has passed.
-fn answer_only_ping(connection: UnixStream, delay: Duration) {
+/// Answers `PING` and the selection of the default keyspace, and nothing else. After `COMPACT`, it answers once `delay` has passed.
+fn answer_only_greetings(connection: UnixStream, delay: Duration) {
     for line in BufReader::new(&connection).lines().map_while(Result::ok) {
         let reply = match line.as_str() {
             "PING" => "+PONG\r\n",
+            "default" => "+OK\r\n",
             "COMPACT" => {
                 thread::sleep(delay);
                 ":1\r\n"
@@ -61,7 +62,7 @@ fn answer_only_ping(connection: UnixStream, delay: Duration) {
     }
 }
 
-/// The two commands share one test, because each has to wait for a minute.
+/// The three commands share one test, because each has to wait for a minute.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_sent_write_has_a_limit_but_a_flush_waits_while_the_server_answers() {
@@ -69,7 +70,7 @@ fn a_sent_write_has_a_limit_but_a_flush_waits_while_the_server_answers() {
     let listener = UnixListener::bind(home.path().join("SOCKET")).expect("a socket");
     thread::spawn(move || {
         for connection in listener.incoming().map_while(Result::ok) {
-            thread::spawn(|| answer_only_ping(connection, Duration::from_secs(68)));
+            thread::spawn(|| answer_only_greetings(connection, Duration::from_secs(68)));
         }
     });
     let run = |words: &[&str]| {
@@ -80,6 +81,8 @@ fn a_sent_write_has_a_limit_but_a_flush_waits_while_the_server_answers() {
 
     thread::scope(|scope| {
         scope.spawn(|| assert_eq!(run(&["flush"]).status.code(), Some(0)));
+        // The server never selects this keyspace, so the write is not sent.
+        scope.spawn(|| assert_eq!(run(&["--in", "a", "put", "b", "c"]).status.code(), Some(4)));
 
         let began = Instant::now();
         let put = run(&["put", "tide", "high"]);

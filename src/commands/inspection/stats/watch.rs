@@ -16,6 +16,7 @@ use crate::commands::args::Args;
 use crate::inspect::utc;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
+use crate::session::native::NativeStore;
 use crate::text::datetime::date_and_time;
 use crate::{Db, Options};
 
@@ -76,6 +77,7 @@ struct WatchStep {
 
 pub(super) fn watch(
     args: &Args,
+    store: NativeStore<'_>,
     every: Duration,
     count: Option<u64>,
     out: &mut Output,
@@ -83,7 +85,7 @@ pub(super) fn watch(
     let dir = args.store.dir()?;
     let redraws = out.is_terminal() && !out.is_json() && terminal::can_redraw();
     let mut files = None;
-    let mut before = sample(dir, &mut files)?;
+    let mut before = sample(store, dir, &mut files)?;
     let mut then = waiting::now();
     let mut debts = VecDeque::from([(then, before.debt_bytes)]);
     let mut rows = VecDeque::new();
@@ -96,7 +98,7 @@ pub(super) fn watch(
     while count.is_none_or(|count| steps < count) {
         out.flush_stdout()?;
         out.pause(every)?;
-        let after = sample(dir, &mut files)?;
+        let after = sample(store, dir, &mut files)?;
         let now = waiting::now();
         if after.server_start_us != before.server_start_us {
             debts.clear();
@@ -137,9 +139,10 @@ pub(super) fn watch(
 
 /// Takes a sample from the server, or else from the files. The handle in `files` stays open, so
 /// that the next sample reads only new data.
-fn sample(dir: &Path, files: &mut Option<Db>) -> CliResult<StoreSample> {
+#[cfg_attr(not(all(feature = "server", unix)), allow(unused_variables))]
+fn sample(store: NativeStore<'_>, dir: &Path, files: &mut Option<Db>) -> CliResult<StoreSample> {
     #[cfg(all(feature = "server", unix))]
-    if let Some(sample) = sample_server(dir) {
+    if let Some(sample) = sample_server(store) {
         *files = None;
         return Ok(sample);
     }
@@ -164,16 +167,9 @@ fn sample(dir: &Path, files: &mut Option<Db>) -> CliResult<StoreSample> {
 /// Takes a sample from the server. Returns `None` if there is no server or it does not reply in
 /// time.
 #[cfg(all(feature = "server", unix))]
-fn sample_server(dir: &Path) -> Option<StoreSample> {
-    use crate::server::{RespClient, RespValue};
-
-    let mut server = RespClient::connect_local_with_timeout(dir, Duration::from_secs(2))?;
-    let mut text = |words: &[&str]| match server.call(words) {
-        Ok(RespValue::Bytes(Some(text))) => String::from_utf8(text).ok(),
-        _ => None,
-    };
-    let info = text(&["INFO", "stats"])?;
-    let metrics = text(&["METRICS"])?;
+fn sample_server(store: NativeStore<'_>) -> Option<StoreSample> {
+    let requests = [&["INFO", "stats"][..], &["METRICS"]];
+    let [info, metrics] = store.server_reports(requests, Duration::from_secs(2))?;
 
     // Yields the labels and the value of each line of the named metric.
     let lines = |name: &'static str| {
