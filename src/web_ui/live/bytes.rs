@@ -18,8 +18,8 @@ use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, KeyInterval, Result};
 
-/// The most fields to report for a part or record.
-const REGIONS_MAX: usize = 1000;
+/// The most fields to report for a part or record. A data block of the default size has fewer.
+const REGIONS_MAX: usize = 5000;
 
 /// How many entries of an SSTable are listed.
 const ENTRIES_MAX: u64 = 64;
@@ -95,9 +95,11 @@ impl ShownFiles {
 fn table_part(file: &dyn File, name: table::PartName) -> Result<Vec<u8>> {
     let Some(part) = table::part(file, name)? else { return Ok(summary_line(0)) };
     let packed = part.content.iter().flat_map(|(_, regions)| regions);
-    let regions: Vec<_> = part.regions.iter().chain(packed).take(REGIONS_MAX).collect();
-    let mut lines: Vec<u8> =
-        regions.iter().flat_map(|region| region_line(region, part.bytes_of(region))).collect();
+    let regions: Vec<_> = part.regions.iter().chain(packed).collect();
+    let mut lines = Vec::new();
+    for region in regions.iter().take(REGIONS_MAX) {
+        lines.extend(region_line(region, part.bytes_of(region)));
+    }
     lines.extend(summary_line(regions.len()));
     Ok(lines)
 }
@@ -117,10 +119,11 @@ fn first_entries(file: Arc<dyn File>) -> Result<Vec<u8>> {
 }
 
 fn wal_record(file: &dyn File, at: u64) -> Result<Vec<u8>> {
+    // One extra region shows whether the record has more.
     let regions =
-        frames::regions_at(file, FileKind::Wal, &FileExpectation::default(), at, REGIONS_MAX)?;
+        frames::regions_at(file, FileKind::Wal, &FileExpectation::default(), at, REGIONS_MAX + 1)?;
     let mut lines = Vec::new();
-    for region in &regions {
+    for region in regions.iter().take(REGIONS_MAX) {
         let mut bytes = vec![0; (region.size as usize).min(SHOWN_MAX)];
         let read = file.read_at(&mut bytes, region.offset)?;
         lines.extend(region_line(region, &bytes[..read]));
@@ -134,6 +137,7 @@ fn region_line(region: &Region, bytes: &[u8]) -> Vec<u8> {
     line(&fields!("region", ..region, packed: region.is_packed, hex))
 }
 
-fn summary_line(regions: usize) -> Vec<u8> {
-    line(&fields!("summary", regions, complete: regions < REGIONS_MAX))
+/// `found` counts the regions that were left out too.
+fn summary_line(found: usize) -> Vec<u8> {
+    line(&fields!("summary", regions: found.min(REGIONS_MAX), complete: found <= REGIONS_MAX))
 }

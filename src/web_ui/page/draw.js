@@ -151,7 +151,10 @@ function trace(p, view) {
     const found = step.outcome === 'found', words = found ? t.isFound ? `found ${t.found}` : t.expired ? 'found: expired' : t.isRangeDeleted ? 'found: hidden by a range delete' : 'tombstone: deleted' : OUTCOMES[step.outcome];
     const spent = sourceOf(step) ? ` · block ${step.block} from ${sourceOf(step)}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = p.slim ? '' : spent + (step.opened && spent ? sourceOf(step) ? ' with opening the SSTable' : ' to open the SSTable' : ''), isAbsent = i === steps.length - 1 && !found;
     const css = `--i:${i};${isLeft ? `left:${x + gap}px` : `left:auto;right:${view.width - x + gap}px`};top:${y - 8}px;max-width:${room}px`;
-    put(one(`tag ${t.id} ${i}`), css, `tag ${found ? 'yes' : 'skip'}`, html`<span class="spoken">${step.number ? `SSTable ${step.number}` : step.where === 'level' ? `L${step.level}` : step.where}: </span>${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);
+    // A step that has read a block leads to its bytes.
+    const tag = one(`tag ${t.id} ${i}`, sourceOf(step) ? 'button' : 'div');
+    if (sourceOf(step)) Object.assign(tag, {what: {block: [step.number, step.block]}, tabIndex: -1, title: `Show the bytes of block ${step.block}`});
+    put(tag, css, `tag ${found ? 'yes' : 'skip'}`, html`<span class="spoken">${step.number ? `SSTable ${step.number}` : step.where === 'level' ? `L${step.level}` : step.where}: </span>${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);
   });
   put(one(`read ${t.id}`), `left:${x - 1}px;top:${p.head - 4}px;height:${Math.max(0, end - p.head + 4)}px;--n:${steps.length}`, 'read', html``);
   one(`read ${t.id}`).title = `get ${name(t.key)}`;

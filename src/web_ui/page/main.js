@@ -533,7 +533,7 @@ $('gauges').onclick = (event) => {
 $('scene').onclick = (event) => {
   // After a click with the mouse, the arrow keys still move through the lesson.
   if (lesson && event.detail > 0) $('next').focus({preventScroll: true});
-  const {job} = event.target.dataset, what = event.target.closest('.it, .key, .label')?.what;
+  const {job} = event.target.dataset, what = event.target.closest('.it, .key, .label, .tag')?.what;
   if (event.target.closest('[data-manifest]')) choose({manifest: true});
   else if (event.target.closest('[data-whole]')) zoomBy(Infinity);
   else if (job) { // what the manifest says, as it happened

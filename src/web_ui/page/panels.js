@@ -10,25 +10,32 @@ import {bytes, count, file, html, name, percent, prefixName, wholeName} from './
 const facts = (list) => html`<dl>${list.filter(Boolean).map(([what, it]) => html`<dt>${what}</dt><dd>${it}</dd>`)}</dl>`;
 const entry = (v, words = prefixName(v.key)) => `"${words}" #${v.seq}${v.to ? ', DELRANGE' : isDeleted(v) ? ', DEL' : ''}`;
 
+/** The most rows of a list. */
+const ROWS_MAX = 64;
+
+const leftOut = (all, one, many) => all.length > ROWS_MAX && html`<p class="dim watch">This list leaves out ${count(all.length - ROWS_MAX, `more ${one}`, `more ${many}`)}.</p>`;
+
 /** The rows of some entries. A long start that all their keys share is shown only once. */
 function list(entries) {
-  const shown = entries.slice(0, 64);
+  const shown = entries.slice(0, ROWS_MAX);
   const shared = longSharedStart(shown.map((v) => v.key).sort());
   const words = (v) => (shared ? entry(v, `…${prefixName(v.key.slice(shared.length))}`) : entry(v));
   const rows = shown.map((v) => html`<button data-key="${encodeURIComponent(v.key)}" title="${wholeName(v.key)}"><span>${words(v)}</span><span>${v.value ?? ''}</span></button>`);
-  return html`${shared && html`<p class="dim shared">… stands for ${wholeName(shared)}</p>`}<div class="rows">${rows}</div>`;
+  return html`${shared && html`<p class="dim shared">… stands for ${wholeName(shared)}</p>`}<div class="rows">${rows}</div>${leftOut(entries, 'entry', 'entries')}`;
 }
 
 const NUMBERING = `The levels are always numbered L0 to L${BOTTOM}. The oldest data lies in L${BOTTOM}, and the levels above it are used from the bottom up as the store grows. A store therefore never has to move all its data to make room for another level.`;
 
 /** Bytes of a file and what they mean, once they have arrived. */
-function hex(regions, gone = 'The file is gone by now.') {
-  if (regions === null) return html`<p class="dim">These bytes were not recorded.</p>`;
-  if (!regions) return html`<p class="dim">reading …</p>`;
+function hex(lines, gone = 'The file is gone by now.') {
+  if (lines === null) return html`<p class="dim">These bytes were not recorded.</p>`;
+  if (!lines) return html`<p class="dim">reading …</p>`;
+  const regions = lines.filter((it) => it.t === 'region');
   if (!regions.length) return html`<p class="dim">${gone}</p>`;
   const row = (r) => html`<b>${r.offset.toString(16)}</b><span>${(r.hex.match(/../g) ?? []).slice(0, 8).join(' ')}${r.hex.length > 16 ? ' …' : ''}</span><i>${r.name}${r.value && `: ${r.value}`}</i>`;
   const packed = regions.filter((r) => r.packed), content = packed.length > 0 && html`<h3>Its content, after decompression</h3><p class="dim">These bytes are not in the file. Their offsets count from the start of the content.</p><div class="hex">${packed.map(row)}</div>`;
-  return html`<div class="hex">${regions.filter((r) => !r.packed).map(row)}</div>${content}`;
+  const cutOff = !lines.at(-1).complete && html`<p class="fault">Only the first ${count(regions.length, 'field')} are shown. With --hex, beach-sstDump and beach-walDump show all of them.</p>`;
+  return html`${cutOff}<div class="hex">${regions.filter((r) => !r.packed).map(row)}</div>${content}${cutOff}`;
 }
 
 /** Lets the user open any data block of an SSTable. */
@@ -38,13 +45,12 @@ const blockForm = (n, block) => html`<form data-blocks="${n}"><label>Block <inpu
 function firstEntries(t, read) {
   const lines = (!t.list && read && read(file(t.n), 'part=entries')) || [];
   const entries = t.list ?? lines.filter((it) => it.t === 'entry').map(readEntry), corrupt = t.corrupt ?? lines.filter((it) => it.t === 'corrupt');
-  const shown = Math.min(entries.length, 64);
   if (corrupt.length) {
     const parts = corrupt.map((it) => html`<p class="fault">This SSTable is corrupt${it.offset !== undefined && ` at offset 0x${it.offset.toString(16)}`}: ${it.what}.</p>`);
-    return html`${parts}<h3>${shown ? 'Entries that can still be read' : 'No entry can be read'}</h3>${list(entries)}`;
+    return html`${parts}<h3>${!entries.length ? 'No entry can be read' : t.list ? 'Entries that can still be read' : 'The first entries that can still be read'}</h3>${list(entries)}`;
   }
-  if (!shown) return null;
-  return html`<h3>${shown < t.entries ? `The first ${count(shown, 'entry', 'entries')}` : 'Entries'}</h3>${list(entries)}`;
+  if (!entries.length) return null;
+  return html`<h3>${entries.length < t.entries ? `The first ${count(entries.length, 'entry', 'entries')}` : 'Entries'}</h3>${list(entries)}`;
 }
 
 /** The explanation of each part of the picture. `read` returns regions of a file, undefined until they have arrived, or null if they never will. */
@@ -56,7 +62,7 @@ const PAGES = {
       facts([['level', `L${level}${level === BOTTOM ? ', the bottom' : ''}`], ['size', `${bytes(t.size)} (${t.size.toLocaleString('en')} bytes)`],
         ['entries', `${t.entries.toLocaleString('en')}, including ${count(t.tombstones, 'tombstone')}`], ['keys', `${name(t.first)} … ${name(t.last)}`], t.from && ['made by', t.from]]),
       firstEntries(t, read),
-      read && html`<details><summary>Show the bytes</summary><h3>Block 0, byte by byte</h3>${hex(read(file(n), 'part=0'))}<h3>Footer, which says where the rest is</h3>${hex(read(file(n), 'part=footer'))}${blockForm(n, 1)}</details>`];
+      read && html`<details><summary>Show the bytes</summary>${blockForm(n, 1)}<h3>Footer, which says where the rest is</h3>${hex(read(file(n), 'part=footer'))}<h3>Block 0, byte by byte</h3>${hex(read(file(n), 'part=0'))}</details>`];
   },
   block: (s, [n, block], read) => [`Block ${block} of SSTable ${file(n)}`, 'A get reads one whole block, and searches its sorted entries. Each row begins with its offset, in hexadecimal.',
     blockForm(n, block), hex(read(file(n), `part=${block}`), 'The SSTable has no such block, or it is gone by now.')],
@@ -79,7 +85,7 @@ const PAGES = {
       level > 0 && !s.levels[level].length && html`<p>It is empty now. ${NUMBERING}</p><br>`,
       facts([['SSTables', s.levels[level].length.toLocaleString('en')], ['size', bytes(sum('size'))], ['entries', sum('entries').toLocaleString('en')], ['tombstones', sum('tombstones').toLocaleString('en')]]),
       !s.levels[level].every((t) => t.list) && html`<p class="dim watch">The height of the profile shows how much data there is around a key. Scroll or press + to see single SSTables.</p>`,
-      html`<div class="rows">${s.levels[level].slice(0, 64).map((t) => html`<button data-table="${t.n}"><span>${file(t.n)}</span><span>${name(t.first)} … ${name(t.last)}</span></button>`)}</div>`];
+      html`<div class="rows">${s.levels[level].slice(0, ROWS_MAX).map((t) => html`<button data-table="${t.n}"><span>${file(t.n)}</span><span>${name(t.first)} … ${name(t.last)}</span></button>`)}</div>${leftOut(s.levels[level], 'SSTable', 'SSTables')}`];
   },
   empty(s, [first, last]) {
     const isOne = first === last;

@@ -119,11 +119,10 @@ class Store {
   /** The page of a film without events. */
   async emptyFilm() { return (await this.ask('/page/film.html')).text(); }
 
-  /** The decoded regions of a part of a file, or the entries and findings for `part=entries`; none if the file is gone. */
+  /** The decoded regions of a part of a file, or the entries and findings for `part=entries`, and then their summary; nothing if the file is gone. */
   async regions(name, query) {
     const answer = await this.ask(`/v1/files/${name}?${query}`, {signal: this.#reading.signal}, true);
-    const lines = answer.ok ? await objectsIn(answer) : [];
-    return lines.filter((it) => it.t !== 'summary');
+    return answer.ok ? objectsIn(answer) : [];
   }
 
   /** Discards a lesson's store. If that fails, the server discards it once it has too many. */
