@@ -3,6 +3,7 @@
 mod cause;
 mod fields;
 mod hints;
+mod tags;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 
 pub use cause::Cause;
 pub(crate) use hints::{AppliedDeletes, DroppedWal, IngestId, PastTree, UndoHint, UndoPoint};
+pub(crate) use tags::EDIT_FIELDS;
 
 /// Readers skip unknown fields with this tag or a higher one.
 pub const HINT_TAG_MIN: u8 = 128;

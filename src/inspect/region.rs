@@ -1,9 +1,12 @@
 //! Divides a file into labelled regions. Every byte belongs to exactly one region.
 
+use std::fmt;
+
 use serde::Serialize;
 
 use crate::error::{Error, Result};
-use crate::format::coding::ByteReader;
+use crate::format::attributes::Attributes;
+use crate::types::{ValueKind, utc};
 
 /// How many bytes of a key or value are shown.
 const SHOWN_MAX: usize = 48;
@@ -108,27 +111,30 @@ impl<'v, E> RegionWriter<'v, E> {
         self.put(size, Purpose::Unexplained, "corrupt", reason)
     }
 
-    /// Emits the regions of all tagged fields in `bytes`. `describe` returns the name and value of
-    /// each field.
-    pub(super) fn tagged(
+    /// Emits the regions of a stored value: its attributes if it has any, and then the user's value.
+    /// `owner` names the operation or the entry.
+    pub(super) fn stored_value(
         &mut self,
-        bytes: &[u8],
-        describe: impl Fn(u8, &[u8]) -> (String, String),
+        kind: Option<ValueKind>,
+        stored: &[u8],
+        owner: fmt::Arguments<'_>,
     ) -> Result<(), E> {
-        let mut cursor = ByteReader::new(bytes);
-        while !cursor.is_empty() {
-            let start = cursor.position();
-            let Some((tag, content)) = cursor.field() else {
-                return self.corrupt((bytes.len() - start) as u64, "not a field");
-            };
-            let (name, value) = describe(tag, content);
-            let head = cursor.position() - start - content.len();
-            self.field(1, format!("tag of {name}"), tag)?;
-            self.field(head - 1, format!("length of {name}"), content.len())?;
-            self.field(content.len(), name, value)?;
+        let mut value = stored;
+        if kind == Some(ValueKind::PutWith)
+            && let Some((attributes, rest)) = Attributes::split(ValueKind::PutWith, stored)
+        {
+            let none = if attributes.tag == 0 { " (none)" } else { "" };
+            self.field(1, format!("tag of {owner}"), format_args!("{}{none}", attributes.tag))?;
+            self.field(8, format!("expiry time of {owner}"), time_or_never(attributes.expires_ms))?;
+            value = rest;
         }
-        Ok(())
+        self.field(value.len(), format!("value of {owner}"), preview(value))
     }
+}
+
+/// Formats an expiry time.
+pub(super) fn time_or_never(time_ms: Option<u64>) -> String {
+    time_ms.map_or("never".to_owned(), utc)
 }
 
 pub(super) fn preview(bytes: &[u8]) -> String {

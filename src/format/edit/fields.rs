@@ -1,30 +1,11 @@
-//! The tagged fields of an edit. The tags are stored on disk and must never be reused.
+//! Encodes and decodes the tagged fields of an edit.
 
+use super::tags::{CAUSE, COUNTERS, JOB, LAST_SEQNO, LINEAGE, NEXT_FILE, REASON, STORE, TABLE_ADDED, TABLE_REMOVED, TIME, TIMELINE, WAL_ADDED, WAL_DROPPED, WAL_ENDED, WAL_GROWN, WAL_SYNCED, WALS_DROPPED_UPTO};
 use super::{Cause, Counters, Edit, Lineage, LogMeta, Reason, StoreInfo};
 use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
 use crate::format::table::TableMeta;
 use crate::format::timeline::Timeline;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
-
-const TIME: u8 = 1;
-const REASON: u8 = 2;
-const JOB: u8 = 3;
-const STORE: u8 = 4;
-const NEXT_FILE: u8 = 5;
-const LAST_SEQNO: u8 = 6;
-const WAL_ADDED: u8 = 7;
-const WAL_GROWN: u8 = 8;
-const WAL_ENDED: u8 = 9;
-const WAL_DROPPED: u8 = 10;
-const WALS_DROPPED_UPTO: u8 = 11;
-const WAL_SYNCED: u8 = 12;
-const TABLE_ADDED: u8 = 13;
-const TABLE_REMOVED: u8 = 14;
-const LINEAGE: u8 = 15;
-const COUNTERS: u8 = 16;
-const TIMELINE: u8 = 128;
-// Tags 129 to 133 belong to `hints`.
-const CAUSE: u8 = 134;
 
 /// The fields that every edit has.
 pub(super) const REQUIRED: [u8; 3] = [TIME, REASON, JOB];

@@ -4,14 +4,9 @@
 //! Most are written to a new manifest when the older manifests are removed, and preserve the
 //! information that readers still need from those manifests.
 
+use super::tags::{DROPPED_WALS, LAST_INGEST, PAST_TREES, UNDO_POINTS, UNFLUSHED_DELETES};
 use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
 use crate::types::{FileId, FileNumber, SeqNo};
-
-const DROPPED_WALS: u8 = 129;
-const PAST_TREES: u8 = 130;
-const LAST_INGEST: u8 = 131;
-const UNFLUSHED_DELETES: u8 = 132;
-const UNDO_POINTS: u8 = 133;
 
 /// The record of a dropped WAL, carried over from the removed manifests. It is kept because a
 /// change feed position may still refer to that WAL.

@@ -3,6 +3,7 @@
 
 use super::fields::TaggedFields;
 use crate::format::coding::{numbers, put_numbers};
+use crate::format::tagged::{Content, Encoding, Part};
 
 /// When the values of an SSTable expire, in milliseconds since 1970. The default means never.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +21,11 @@ impl Default for TableExpiry {
 }
 
 impl TableExpiry {
+    pub(super) const CONTENT: Content = Content::Parts(&[
+        Part::Value("earliest", Encoding::Time),
+        Part::Value("median", Encoding::Time),
+    ]);
+
     /// Summarizes the expiry times of an SSTable that has `entries` entries in total.
     #[must_use]
     pub fn of(mut expiry_times: Vec<u64>, entries: u64) -> TableExpiry {
@@ -51,7 +57,7 @@ impl TableExpiry {
         let Some(bytes) = fields.optional(tag) else { return Ok(TableExpiry::default()) };
         match numbers(bytes).as_deref() {
             Some(&[first_ms, half_ms]) => Ok(TableExpiry { first_ms, half_ms }),
-            _ => Err(format!("malformed expiry times (field {tag})")),
+            _ => Err(fields.error("malformed", tag)),
         }
     }
 }

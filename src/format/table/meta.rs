@@ -9,6 +9,10 @@ use super::footer::{Footer, Handle, check_places, root_between};
 use super::properties::{Properties, check_bounds};
 use super::ranges::TableRanges;
 use crate::format::key::InternalKey;
+use crate::format::tagged::Content::{self, One, Parts};
+use crate::format::tagged::Encoding::{self, Fixed, FixedOffset, Id, Number};
+use crate::format::tagged::Part::Value;
+use crate::format::tagged::tagged_fields;
 use crate::types::{FileId, FileNumber, SeqNo};
 
 /// The metadata of an SSTable, as recorded in the manifest.
@@ -49,6 +53,29 @@ pub struct TableMeta {
     /// A summary of the expiry times of the SSTable's values.
     #[serde(skip)]
     pub expiry: TableExpiry,
+}
+
+const HANDLE: Content = Parts(&[Value("offset", FixedOffset), Value("size", Fixed(4))]);
+
+tagged_fields! {
+    /// The fields of an SSTable's description in the manifest.
+    const DESCRIPTION_FIELDS;
+
+    FILE_NUMBER = 1, "file number", One(Number);
+    FILE_ID = 2, "file id", One(Id);
+    FILE_SIZE = 3, "file size", One(Number);
+    SMALLEST = 4, "smallest key", One(Encoding::InternalKey);
+    LARGEST = 5, "largest key", One(Encoding::InternalKey);
+    MIN_SEQNO = 6, "lowest sequence number", One(Number);
+    MAX_SEQNO = 7, "highest sequence number", One(Number);
+    ENTRIES = 8, "entries", One(Number);
+    TOMBSTONES = 9, "tombstones", One(Number);
+    RAW_BYTES = 10, "bytes of keys and values", One(Number);
+    FILTER = 11, "filter block", HANDLE;
+    PROPERTIES = 12, "properties block", HANDLE;
+    INDEX = 13, "index block", HANDLE;
+    RANGES = 14, "range tombstones", TableRanges::CONTENT;
+    EXPIRY = 15, "expiry times", TableExpiry::CONTENT;
 }
 
 #[doc(hidden)]
@@ -98,21 +125,21 @@ impl TableMeta {
 
     /// Appends the encoded fields.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        put_number(out, 1, self.number.0);
-        put_id(out, 2, self.id.0);
-        put_number(out, 3, self.size);
-        put_key(out, 4, &self.smallest);
-        put_key(out, 5, &self.largest);
-        put_number(out, 6, self.min_seqno.0);
-        put_number(out, 7, self.max_seqno.0);
-        put_number(out, 8, self.entries);
-        put_number(out, 9, self.tombstones);
-        put_number(out, 10, self.raw_bytes);
-        put_handle(out, 11, self.filter);
-        put_handle(out, 12, self.properties);
-        put_handle(out, 13, self.index);
-        self.ranges.encode(out, 14);
-        self.expiry.encode(out, 15);
+        put_number(out, FILE_NUMBER, self.number.0);
+        put_id(out, FILE_ID, self.id.0);
+        put_number(out, FILE_SIZE, self.size);
+        put_key(out, SMALLEST, &self.smallest);
+        put_key(out, LARGEST, &self.largest);
+        put_number(out, MIN_SEQNO, self.min_seqno.0);
+        put_number(out, MAX_SEQNO, self.max_seqno.0);
+        put_number(out, ENTRIES, self.entries);
+        put_number(out, TOMBSTONES, self.tombstones);
+        put_number(out, RAW_BYTES, self.raw_bytes);
+        put_handle(out, FILTER, self.filter);
+        put_handle(out, PROPERTIES, self.properties);
+        put_handle(out, INDEX, self.index);
+        self.ranges.encode(out, RANGES);
+        self.expiry.encode(out, EXPIRY);
     }
 
     /// Decodes what [`TableMeta::encode`] wrote; unknown fields are skipped.
@@ -120,23 +147,23 @@ impl TableMeta {
     /// # Errors
     /// If a field is missing or malformed. The message names the field.
     pub fn decode(bytes: &[u8]) -> Result<TableMeta, String> {
-        let fields = TaggedFields::decode(bytes)?;
+        let fields = TaggedFields::decode(bytes, DESCRIPTION_FIELDS)?;
         Ok(TableMeta {
-            number: FileNumber(fields.number(1, "file number")?),
-            id: FileId(fields.id(2, "file id")?),
-            size: fields.number(3, "file size")?,
-            smallest: fields.key(4, "smallest key")?,
-            largest: fields.key(5, "largest key")?,
-            min_seqno: SeqNo(fields.number(6, "lowest sequence number")?),
-            max_seqno: SeqNo(fields.number(7, "highest sequence number")?),
-            entries: fields.number(8, "entries")?,
-            tombstones: fields.number(9, "tombstones")?,
-            raw_bytes: fields.number(10, "raw bytes")?,
-            filter: fields.handle(11, "filter")?,
-            properties: fields.handle(12, "properties")?,
-            index: fields.handle(13, "index")?,
-            ranges: TableRanges::decode(&fields, 14)?,
-            expiry: TableExpiry::decode(&fields, 15)?,
+            number: FileNumber(fields.number(FILE_NUMBER)?),
+            id: FileId(fields.id(FILE_ID)?),
+            size: fields.number(FILE_SIZE)?,
+            smallest: fields.key(SMALLEST)?,
+            largest: fields.key(LARGEST)?,
+            min_seqno: SeqNo(fields.number(MIN_SEQNO)?),
+            max_seqno: SeqNo(fields.number(MAX_SEQNO)?),
+            entries: fields.number(ENTRIES)?,
+            tombstones: fields.number(TOMBSTONES)?,
+            raw_bytes: fields.number(RAW_BYTES)?,
+            filter: fields.handle(FILTER)?,
+            properties: fields.handle(PROPERTIES)?,
+            index: fields.handle(INDEX)?,
+            ranges: TableRanges::decode(&fields, RANGES)?,
+            expiry: TableExpiry::decode(&fields, EXPIRY)?,
         })
     }
 

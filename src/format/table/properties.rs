@@ -9,6 +9,10 @@ use super::fields::{TaggedFields, put_id, put_key, put_number};
 use super::ranges::TableRanges;
 use crate::format::coding;
 use crate::format::key::{self, InternalKey};
+use crate::format::tagged::Content::{One, Parts};
+use crate::format::tagged::Encoding::{self, Code, Id, Number, Text, Time};
+use crate::format::tagged::Part::{List, Value};
+use crate::format::tagged::tagged_fields;
 use crate::format::timeline::Period;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 
@@ -114,52 +118,86 @@ pub struct Properties {
     pub block_settings: BlockSettings,
 }
 
-/// The tag of the field which says that the index has the whole key of each large data block.
-const NAMED_BLOCKS: u8 = 26;
+tagged_fields! {
+    /// The fields of the properties block.
+    const PROPERTY_FIELDS;
+
+    STORE_ID = 1, "store id", One(Id);
+    FILE_ID = 2, "file id", One(Id);
+    FILE_NUMBER = 3, "file number", One(Number);
+    FORMAT_VERSION = 4, "format version", One(Number);
+    WRITER = 5, "writer", One(Text);
+    ORIGIN = 6, "origin", One(Code(origin));
+    JOB = 7, "job", One(Number);
+    LEVEL = 8, "level", One(Number);
+    INPUTS = 9, "inputs", Parts(&[List("input", &[("file number", Number)])]);
+    CREATED = 10, "creation time", One(Time);
+    ENTRIES = 11, "entries", One(Number);
+    TOMBSTONES = 12, "tombstones", One(Number);
+    DISTINCT_KEYS = 13, "distinct keys", One(Number);
+    KEY_BYTES = 14, "bytes of keys", One(Number);
+    VALUE_BYTES = 15, "bytes of values", One(Number);
+    SMALLEST = 16, "smallest key", One(Encoding::InternalKey);
+    LARGEST = 17, "largest key", One(Encoding::InternalKey);
+    MIN_SEQNO = 18, "lowest sequence number", One(Number);
+    MAX_SEQNO = 19, "highest sequence number", One(Number);
+    DATA_BLOCKS = 20, "data blocks", One(Number);
+    DATA_BYTES = 21, "bytes of data blocks", One(Number);
+    KEY_ORDER = 22, "comparator", One(Text);
+    RANGES = 23, "range tombstones", TableRanges::CONTENT;
+    EXPIRY = 24, "expiry times", TableExpiry::CONTENT;
+    WRITTEN = 25, "write times", Parts(&[Value("earliest", Time), Value("latest", Time)]);
+    NAMED_BLOCKS = 26, "whole index keys for large blocks", One(Number);
+    BLOCK_SETTINGS = 27, "block settings", Parts(&[
+        Value("size", Number),
+        Value("compression flag", Number),
+    ]);
+}
 
 impl Properties {
-    /// Adds the field [`NAMED_BLOCKS`] to encoded properties. Only a rebuild of the index needs it.
+    /// Records in encoded properties that the index has the whole key of each large data block. Only a
+    /// rebuild of the index needs that.
     pub(crate) fn mark_named_blocks(encoded: &mut Vec<u8>) {
         put_number(encoded, NAMED_BLOCKS, 1);
     }
 
     pub(crate) fn has_named_blocks(encoded: &[u8]) -> bool {
-        TaggedFields::decode(encoded).is_ok_and(|fields| fields.optional(NAMED_BLOCKS).is_some())
+        TaggedFields::decode(encoded, PROPERTY_FIELDS).is_ok_and(|fields| fields.optional(NAMED_BLOCKS).is_some())
     }
 
     /// Appends the content of the properties block.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let inputs: Vec<u64> = self.inputs.iter().map(|input| input.0).collect();
-        put_id(out, 1, self.store.0);
-        put_id(out, 2, self.id.0);
-        put_number(out, 3, self.number.0);
-        put_number(out, 4, u64::from(self.format_version));
-        coding::put_field(out, 5, self.writer.as_bytes());
-        put_number(out, 6, self.origin as u64);
-        put_number(out, 7, self.job);
-        put_number(out, 8, u64::from(self.level.0));
-        coding::put_numbers(out, 9, &inputs);
-        put_number(out, 10, self.created_ms);
-        put_number(out, 11, self.entries);
-        put_number(out, 12, self.tombstones);
-        put_number(out, 13, self.distinct_keys);
-        put_number(out, 14, self.raw_key_bytes);
-        put_number(out, 15, self.raw_value_bytes);
-        put_key(out, 16, &self.smallest);
-        put_key(out, 17, &self.largest);
-        put_number(out, 18, self.min_seqno.0);
-        put_number(out, 19, self.max_seqno.0);
-        put_number(out, 20, self.data_blocks);
-        put_number(out, 21, self.data_bytes);
-        coding::put_field(out, 22, self.comparator.as_bytes());
-        self.ranges.encode(out, 23);
-        self.expiry.encode(out, 24);
+        put_id(out, STORE_ID, self.store.0);
+        put_id(out, FILE_ID, self.id.0);
+        put_number(out, FILE_NUMBER, self.number.0);
+        put_number(out, FORMAT_VERSION, u64::from(self.format_version));
+        coding::put_field(out, WRITER, self.writer.as_bytes());
+        put_number(out, ORIGIN, self.origin as u64);
+        put_number(out, JOB, self.job);
+        put_number(out, LEVEL, u64::from(self.level.0));
+        coding::put_numbers(out, INPUTS, &inputs);
+        put_number(out, CREATED, self.created_ms);
+        put_number(out, ENTRIES, self.entries);
+        put_number(out, TOMBSTONES, self.tombstones);
+        put_number(out, DISTINCT_KEYS, self.distinct_keys);
+        put_number(out, KEY_BYTES, self.raw_key_bytes);
+        put_number(out, VALUE_BYTES, self.raw_value_bytes);
+        put_key(out, SMALLEST, &self.smallest);
+        put_key(out, LARGEST, &self.largest);
+        put_number(out, MIN_SEQNO, self.min_seqno.0);
+        put_number(out, MAX_SEQNO, self.max_seqno.0);
+        put_number(out, DATA_BLOCKS, self.data_blocks);
+        put_number(out, DATA_BYTES, self.data_bytes);
+        coding::put_field(out, KEY_ORDER, self.comparator.as_bytes());
+        self.ranges.encode(out, RANGES);
+        self.expiry.encode(out, EXPIRY);
         if let Some(Period { from_ms, to_ms }) = self.written {
-            coding::put_numbers(out, 25, &[from_ms, to_ms]);
+            coding::put_numbers(out, WRITTEN, &[from_ms, to_ms]);
         }
         if self.block_settings != BlockSettings::default() {
             let BlockSettings { size, is_compressed } = self.block_settings;
-            coding::put_numbers(out, 27, &[size, is_compressed.into()]);
+            coding::put_numbers(out, BLOCK_SETTINGS, &[size, is_compressed.into()]);
         }
     }
 
@@ -168,38 +206,38 @@ impl Properties {
     /// # Errors
     /// If a field is missing or malformed. The message names the field.
     pub fn decode(content: &[u8]) -> Result<Properties, String> {
-        let fields = TaggedFields::decode(content)?;
-        let origin: u8 = narrow(fields.number(6, "origin")?, "origin")?;
+        let fields = TaggedFields::decode(content, PROPERTY_FIELDS)?;
+        let origin: u8 = narrow(fields.number(ORIGIN)?, "origin")?;
         let properties = Properties {
-            store: StoreId(fields.id(1, "store id")?),
-            id: FileId(fields.id(2, "file id")?),
-            number: FileNumber(fields.number(3, "file number")?),
-            format_version: narrow(fields.number(4, "format version")?, "format version")?,
-            writer: fields.text(5, "writer")?,
+            store: StoreId(fields.id(STORE_ID)?),
+            id: FileId(fields.id(FILE_ID)?),
+            number: FileNumber(fields.number(FILE_NUMBER)?),
+            format_version: narrow(fields.number(FORMAT_VERSION)?, "format version")?,
+            writer: fields.text(WRITER)?,
             origin: Origin::from_repr(origin).ok_or_else(|| format!("unknown origin {origin}"))?,
-            job: fields.number(7, "job")?,
-            level: Level(narrow(fields.number(8, "level")?, "level")?),
-            inputs: fields.numbers(9, "inputs")?.into_iter().map(FileNumber).collect(),
-            created_ms: fields.number(10, "creation time")?,
-            entries: fields.number(11, "entries")?,
-            tombstones: fields.number(12, "tombstones")?,
-            distinct_keys: fields.number(13, "distinct keys")?,
-            raw_key_bytes: fields.number(14, "key bytes")?,
-            raw_value_bytes: fields.number(15, "value bytes")?,
-            smallest: fields.key(16, "smallest key")?,
-            largest: fields.key(17, "largest key")?,
-            min_seqno: SeqNo(fields.number(18, "lowest sequence number")?),
-            max_seqno: SeqNo(fields.number(19, "highest sequence number")?),
-            data_blocks: fields.number(20, "data blocks")?,
-            data_bytes: fields.number(21, "data bytes")?,
-            comparator: fields.text(22, "comparator")?,
-            ranges: TableRanges::decode(&fields, 23)?,
-            expiry: TableExpiry::decode(&fields, 24)?,
-            written: match fields.optional(25).and_then(coding::numbers).as_deref() {
+            job: fields.number(JOB)?,
+            level: Level(narrow(fields.number(LEVEL)?, "level")?),
+            inputs: fields.numbers(INPUTS)?.into_iter().map(FileNumber).collect(),
+            created_ms: fields.number(CREATED)?,
+            entries: fields.number(ENTRIES)?,
+            tombstones: fields.number(TOMBSTONES)?,
+            distinct_keys: fields.number(DISTINCT_KEYS)?,
+            raw_key_bytes: fields.number(KEY_BYTES)?,
+            raw_value_bytes: fields.number(VALUE_BYTES)?,
+            smallest: fields.key(SMALLEST)?,
+            largest: fields.key(LARGEST)?,
+            min_seqno: SeqNo(fields.number(MIN_SEQNO)?),
+            max_seqno: SeqNo(fields.number(MAX_SEQNO)?),
+            data_blocks: fields.number(DATA_BLOCKS)?,
+            data_bytes: fields.number(DATA_BYTES)?,
+            comparator: fields.text(KEY_ORDER)?,
+            ranges: TableRanges::decode(&fields, RANGES)?,
+            expiry: TableExpiry::decode(&fields, EXPIRY)?,
+            written: match fields.optional(WRITTEN).and_then(coding::numbers).as_deref() {
                 Some(&[from_ms, to_ms]) => Some(Period { from_ms, to_ms }),
                 _ => None,
             },
-            block_settings: match fields.optional(27).and_then(coding::numbers).as_deref() {
+            block_settings: match fields.optional(BLOCK_SETTINGS).and_then(coding::numbers).as_deref() {
                 Some(&[size, flag]) => BlockSettings { size, is_compressed: flag != 0 },
                 _ => BlockSettings::default(),
             },
@@ -229,6 +267,11 @@ pub(super) fn check_bounds(
         return Err(format!("invalid sequence number range: {min_seqno} to {max_seqno}"));
     }
     Ok(())
+}
+
+fn origin(content: &[u8]) -> Option<String> {
+    let &[code] = content else { return None };
+    Some(Origin::from_repr(code)?.to_string())
 }
 
 fn narrow<T: TryFrom<u64>>(value: u64, name: &str) -> Result<T, String> {

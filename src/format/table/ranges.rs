@@ -7,6 +7,8 @@ use super::fields::TaggedFields;
 use crate::format::coding::{ByteReader, put_field, put_sized, put_varint};
 use crate::format::key::KEY_SIZE_MAX;
 use crate::format::range_tombstone::{RangeTombstone, are_valid_ends};
+use crate::format::tagged::Encoding::{Number, SizedKey};
+use crate::format::tagged::{Content, Part};
 use crate::types::SeqNo;
 
 /// The range tombstone metadata of one SSTable.
@@ -20,6 +22,14 @@ pub struct TableRanges {
 }
 
 impl TableRanges {
+    pub(super) const CONTENT: Content = Content::Parts(&[
+        Part::Value("last applied sequence number", Number),
+        Part::List(
+            "range tombstone",
+            &[("first key", SizedKey), ("end", SizedKey), ("sequence number", Number)],
+        ),
+    ]);
+
     /// Appends `self` as a tagged field, unless it is empty.
     pub(super) fn encode(&self, out: &mut Vec<u8>, tag: u8) {
         if *self == TableRanges::default() {
@@ -37,7 +47,7 @@ impl TableRanges {
 
     pub(super) fn decode(fields: &TaggedFields<'_>, tag: u8) -> Result<TableRanges, String> {
         let Some(bytes) = fields.optional(tag) else { return Ok(TableRanges::default()) };
-        read(bytes).ok_or_else(|| format!("malformed range tombstones (field {tag})"))
+        read(bytes).ok_or_else(|| fields.error("malformed", tag))
     }
 }
 

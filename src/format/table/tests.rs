@@ -109,18 +109,18 @@ fn unknown_fields_are_stepped_over_and_known_ones_checked() {
     };
     for wrong in [&[0x80, 0x00][..], &[1, 1], &[]] {
         let bytes = field(wrong);
-        let found = TaggedFields::decode(&bytes).unwrap().number(1, "count");
-        assert_eq!(found, Err("malformed count (field 1)".to_owned()), "{wrong:?}");
+        let found = TaggedFields::decode(&bytes, DESCRIPTION_FIELDS).unwrap().number(1);
+        assert_eq!(found, Err("malformed file number (field 1)".to_owned()), "{wrong:?}");
     }
     for wrong in [&[0; 7][..], &[0; 3], &[7; 65_535 + 9]] {
         let bytes = field(wrong);
-        let fields = TaggedFields::decode(&bytes).unwrap();
-        assert_eq!(fields.key(1, "key"), Err("malformed key (field 1)".to_owned()));
-        assert!(fields.handle(1, "place").is_err());
-        assert!(fields.id(1, "id").is_err());
+        let fields = TaggedFields::decode(&bytes, DESCRIPTION_FIELDS).unwrap();
+        assert_eq!(fields.key(1), Err("malformed file number (field 1)".to_owned()));
+        assert!(fields.handle(1).is_err());
+        assert!(fields.id(1).is_err());
     }
     let bytes = field(&[0xff]);
-    assert!(TaggedFields::decode(&bytes).unwrap().text(1, "writer").is_err());
+    assert!(TaggedFields::decode(&bytes, DESCRIPTION_FIELDS).unwrap().text(1).is_err());
     assert_eq!(TableMeta::decode(&[]), Err("missing file number (field 1)".to_owned()));
 }
 

@@ -6,6 +6,7 @@
 use super::{FileExpectation, FileHeader, RawFrame, RawPart, read_header, walk};
 use crate::error::{Error, Result};
 use crate::format::batch::Op;
+use crate::format::edit::EDIT_FIELDS;
 use crate::format::frame::FRAME_HEADER_SIZE;
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::inspect::region::{
@@ -169,7 +170,7 @@ fn frame_regions<E>(
             Err(why) => regions.put(size, Purpose::Unexplained, "unreadable", why)?,
         },
         FileKind::Manifest => match manifest::decode(kind, payload) {
-            Ok(_) => regions.tagged(payload, |tag, _| (format!("field {tag}"), String::new()))?,
+            Ok(_) => regions.tagged(payload, EDIT_FIELDS)?,
             Err(why) => regions.put(size, Purpose::Unexplained, "unreadable", why)?,
         },
     }
@@ -210,18 +211,33 @@ fn record<E>(regions: &mut RegionWriter<'_, E>, record: &WalRecord<'_>) -> Resul
 
     for (seqno, op) in record.ops() {
         regions.field(1, format!("kind of #{seqno}"), op.kind())?;
-        let value = match op {
-            Op::Put { value, .. } | Op::PutWith { value, .. } => Some(("value", value)),
-            Op::Delete { .. } => None,
-            Op::DeleteRange { to, .. } => Some(("end", to)),
-        };
-        for (what, bytes) in [("key", op.key())].into_iter().chain(value) {
-            // A length is a varint, which stores seven bits per byte.
-            let bits = usize::BITS - (bytes.len() | 1).leading_zeros();
-            let length = format!("{what} length of #{seqno}");
-            regions.field(bits.div_ceil(7) as usize, length, bytes.len())?;
-            regions.field(bytes.len(), format!("{what} of #{seqno}"), preview(bytes))?;
+        length(regions, format!("key length of #{seqno}"), op.key(), "")?;
+        regions.field(op.key().len(), format!("key of #{seqno}"), preview(op.key()))?;
+        match op {
+            Op::Put { value, .. } | Op::PutWith { value, .. } => {
+                let has_attributes = matches!(op, Op::PutWith { .. });
+                let note = if has_attributes { ", with the tag and the expiry time" } else { "" };
+                length(regions, format!("value length of #{seqno}"), value, note)?;
+                regions.stored_value(Some(op.kind()), value, format_args!("#{seqno}"))?;
+            }
+            Op::Delete { .. } => {}
+            Op::DeleteRange { to, .. } => {
+                length(regions, format!("end length of #{seqno}"), to, "")?;
+                regions.field(to.len(), format!("end of #{seqno}"), preview(to))?;
+            }
         }
     }
     Ok(())
+}
+
+/// Emits the region of the length that precedes these bytes.
+fn length<E>(
+    regions: &mut RegionWriter<'_, E>,
+    name: String,
+    bytes: &[u8],
+    note: &str,
+) -> Result<(), E> {
+    // A length is a varint, which stores seven bits per byte.
+    let bits = usize::BITS - (bytes.len() | 1).leading_zeros();
+    regions.field(bits.div_ceil(7) as usize, name, format_args!("{}{note}", bytes.len()))
 }

@@ -3,37 +3,11 @@
 use super::block::StoredBlock;
 use crate::error::Error;
 use crate::format::block::{Block, BlockKind, Codec, TRAILER_SIZE, zstd};
-use crate::format::coding::ByteReader;
-use crate::format::key::{InternalKey, Trailer};
-use crate::format::table::{BlockPlace, FOOTER_SIZE, Footer, LeafPlace, PIECE_LINES, Root, leaves};
+use crate::format::key::Trailer;
+use crate::format::table::{BlockPlace, FOOTER_SIZE, Footer, LeafPlace, PIECE_LINES, PROPERTY_FIELDS, Root, leaves};
 use crate::inspect::region::{Purpose, RegionWriter, preview};
 use crate::inspect::utc;
-
-/// Names of the properties' fields, by tag.
-const PROPERTIES: [&str; 22] = [
-    "store id",
-    "file id",
-    "file number",
-    "format version",
-    "writer",
-    "origin",
-    "job",
-    "level",
-    "inputs",
-    "creation time",
-    "entries",
-    "tombstones",
-    "distinct keys",
-    "bytes of keys",
-    "bytes of values",
-    "smallest key",
-    "largest key",
-    "lowest sequence number",
-    "highest sequence number",
-    "data blocks",
-    "bytes of data blocks",
-    "comparator",
-];
+use crate::types::ValueKind;
 
 impl<E: From<Error>> RegionWriter<'_, E> {
     fn reserved(&mut self, size: u64) -> Result<(), E> {
@@ -109,13 +83,14 @@ impl<E: From<Error>> RegionWriter<'_, E> {
             },
             BlockKind::Root => self.root(content),
             BlockKind::Filter => self.filter(content),
-            BlockKind::Properties => self.properties(content),
+            BlockKind::Properties => self.tagged(content, PROPERTY_FIELDS),
         }
     }
 
     /// Emits the regions of a block's entries, numbering the entries from `first`.
     fn entries(&mut self, kind: BlockKind, first: usize, block: &Block) -> Result<(), E> {
         let count = block.count();
+        let noun = if kind == BlockKind::Data { "entry" } else { "separator" };
         let flags = block.content().get(4).copied().unwrap_or_default();
         let end_size = if flags & 1 == 1 { 4 } else { 2 };
         let width = if end_size == 4 { "wide: ends of 4 bytes" } else { "ends of 2 bytes" };
@@ -126,25 +101,28 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         self.field(block.prefix().len(), "prefix", preview(block.prefix()))?;
 
         for entry in 0..count {
-            let name = format!("trailer of entry {}", first + entry);
-            self.field(8, name, block.trailer(entry))?;
+            let name = format!("trailer of {noun} {}", first + entry);
+            match kind {
+                BlockKind::Data => self.field(8, name, block.trailer(entry))?,
+                _ => self.field(8, name, separator_trailer(block.trailer(entry)))?,
+            }
         }
 
         let mut end = 0;
         for entry in 0..count {
             end += block.suffix(entry).len();
-            self.field(end_size, format!("key end of entry {}", first + entry), end)?;
+            self.field(end_size, format!("key end of {noun} {}", first + entry), end)?;
         }
         end = 0;
         for entry in 0..count {
             end += block.value(entry).len();
-            self.field(end_size, format!("value end of entry {}", first + entry), end)?;
+            self.field(end_size, format!("value end of {noun} {}", first + entry), end)?;
         }
 
         for entry in 0..count {
             let size = block.suffix(entry).len();
             let user = block.user_key(entry);
-            let name = format!("suffix of entry {}", first + entry);
+            let name = format!("suffix of {noun} {}", first + entry);
             self.field(size, name, format!("of key {}", preview(&user)))?;
         }
 
@@ -166,8 +144,11 @@ impl<E: From<Error>> RegionWriter<'_, E> {
                 self.field(4, format!("checksum of leaf {number}"), format!("{checksum:08x}"))?;
                 self.field(4, format!("data blocks of leaf {number}"), blocks)?;
                 self.expiry(&format!("leaf {number}"), expires_ms)?;
+            } else if block.trailer(entry).kind() == Some(ValueKind::DeleteRange) {
+                self.field(value.len(), format!("range end of {noun} {number}"), preview(value))?;
             } else {
-                self.field(value.len(), format!("value of entry {number}"), preview(value))?;
+                let kind = block.trailer(entry).kind();
+                self.stored_value(kind, value, format_args!("{noun} {number}"))?;
             }
         }
         Ok(())
@@ -175,7 +156,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
 
     fn expiry(&mut self, of: &str, expires_ms: Option<u64>) -> Result<(), E> {
         match expires_ms {
-            Some(expires_ms) => self.field(8, format!("last deadline in {of}"), utc(expires_ms)),
+            Some(expires_ms) => self.field(8, format!("last expiry time in {of}"), utc(expires_ms)),
             None => Ok(()),
         }
     }
@@ -216,14 +197,6 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         Ok(())
     }
 
-    fn properties(&mut self, content: &[u8]) -> Result<(), E> {
-        self.tagged(content, |tag, bytes| {
-            let name = PROPERTIES.get(usize::from(tag).wrapping_sub(1)).copied();
-            let name = name.map_or_else(|| format!("unknown field {tag}"), str::to_owned);
-            (name, property(tag, bytes))
-        })
-    }
-
     pub(super) fn footer(&mut self, bytes: &[u8]) -> Result<(), E> {
         let read = if bytes.len() == FOOTER_SIZE { Footer::read(bytes) } else { None };
         let Some((Footer { id, filter, properties, index, version }, _, checksum)) = read else {
@@ -241,27 +214,11 @@ impl<E: From<Error>> RegionWriter<'_, E> {
     }
 }
 
-fn property(tag: u8, bytes: &[u8]) -> String {
-    match tag {
-        1 | 2 => match bytes.try_into() {
-            Ok(id) => format!("{:016x}", u64::from_le_bytes(id)),
-            Err(_) => preview(bytes),
-        },
-        16 | 17 => match bytes.split_last_chunk() {
-            Some((user, number)) => {
-                let trailer = Trailer(u64::from_le_bytes(*number));
-                InternalKey { user: user.to_vec(), trailer }.to_string()
-            }
-            None => preview(bytes),
-        },
-        5 | 22 => preview(bytes),
-        _ => {
-            let mut cursor = ByteReader::new(bytes);
-            let mut numbers = Vec::new();
-            while let Some(number) = cursor.varint() {
-                numbers.push(number.to_string());
-            }
-            if cursor.is_empty() { numbers.join(" ") } else { preview(bytes) }
-        }
+/// Describes the trailer of a key in the index or the root. Such a key separates blocks, and is no
+/// write, so its kind is not shown.
+fn separator_trailer(trailer: Trailer) -> String {
+    if trailer == Trailer::LAST {
+        return "0, which sorts after every version of the separator".to_owned();
     }
+    format!("seqno {}, copied from the last entry that the separator covers", trailer.seqno())
 }

@@ -13,6 +13,7 @@ use crate::format::header::{FileKind, HEADER_SIZE, Header};
 use crate::format::key::Trailer;
 use crate::format::state::State;
 use crate::format::table::{FOOTER_SIZE, Footer, Handle, LeafPlace, Properties, Root, TableMeta};
+use crate::inspect::tagged;
 use crate::table::Index;
 use crate::types::FileId;
 
@@ -78,6 +79,8 @@ pub(super) fn batch(bytes: &[u8]) {
 }
 
 pub(super) fn edit(bytes: &[u8]) {
+    tagged::assert_covers(bytes);
+
     if let Some(wals) = DroppedWal::decode_all(bytes) {
         let mut again = Vec::new();
         DroppedWal::encode_all(&wals, &mut again);
@@ -197,6 +200,7 @@ pub(super) fn footer(bytes: &[u8]) {
 }
 
 pub(super) fn properties(bytes: &[u8]) {
+    tagged::assert_covers(bytes);
     if let Ok(properties) = Properties::decode(bytes) {
         let mut again = Vec::new();
         properties.encode(&mut again);
