@@ -13,13 +13,12 @@ use std::sync::{Arc, LazyLock};
 
 use beachdb::inspect::utc;
 use beachdb::lab::model::runner::live_tables;
-use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
-use beachdb::{Attributes, BottomCompression, Compression, Db, Keyspace, Options, Result};
+use beachdb::{Attributes, BottomCompression, Compression, Keyspace, Options, Result};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::stores::history::{DIR, Dice, HistoryRunner, HistoryStep, TestCase, run_step};
+use crate::stores::history::{DIR, Dice, HistoryRunner, HistoryStep, STRATEGIES, TestCase, run_step};
 use crate::stores::random::bytes;
 use crate::support::{MANIFEST, RunResult, SST, TestDir, WAL, by_tier, chosen_seeds, noise};
 
@@ -67,6 +66,7 @@ impl Sample {
             all.extend(files);
         }
         let vfs = runner.vfs.clone();
+        let runtime = runner.runtime.clone();
         runner.finish().expect("close");
 
         let tables = all.keys().filter_map(|name| table_number(name)).collect::<Vec<_>>();
@@ -74,9 +74,8 @@ impl Sample {
         let kept: BTreeSet<u64> = tables.into_iter().step_by(stride).collect();
         all.retain(|name, _| table_number(name).is_none_or(|number| kept.contains(&number)));
 
-        let runtime = Arc::new(InlineRuntime::new(seed + 1000));
-        let options = Options::new().vfs(Arc::new(vfs.clone())).runtime(runtime);
-        write_the_rest(options.open(DIR).expect("open"), seed).expect("the last writes");
+        let options = Options::new().vfs(Arc::new(vfs.clone())).runtime(Arc::new(runtime));
+        write_the_rest(options, seed).expect("the last writes");
         let last = files_of(&vfs);
         all.extend(last.clone());
         Sample { seed, last, all }
@@ -146,19 +145,23 @@ fn table_number(name: &str) -> Option<u64> {
 
 /// Adds what the model's histories lack: tags, every saved setting, a large block, and range deletes
 /// without an end. The undo of those deletes stays open.
-fn write_the_rest(db: Db, seed: u64) -> Result<()> {
+fn write_the_rest(options: Options, seed: u64) -> Result<()> {
     let pick = |count: u64| (seed % count) as usize;
+    let db = options.clone().open(DIR)?;
     db.save_settings(|settings| {
         settings.bloom_bits = [None, Some(1), Some(0), Some(2), Some(32)][pick(5)];
         settings.block_size = [None, Some(1), Some(200)][pick(3)];
         settings.compression = [Some(Compression::None), None][pick(2)];
         settings.bottom_compression = (pick(4) == 3).then_some(BottomCompression::Zstd);
+        settings.strategy = Some(STRATEGIES[pick(3)]);
         settings.memtable_size = Some(1 << 20);
         settings.table_size = Some(1 << 20);
         settings.old_logs_size = Some(1 << 20);
         settings.auto_compact = Some(false);
     })?;
+    db.close()?;
 
+    let db = options.open(DIR)?;
     let mut rng = Dice::new(seed, 1);
     let users = db.keyspace("users")?;
     let mut attributes = || Attributes {
@@ -376,7 +379,7 @@ fn the_attributes_of_a_put_in_a_wal_are_no_part_of_its_value() {
         for (name, objects) in sample.objects(&dir, WAL, &["--ops"]) {
             let place = format!("seed {}, {name}", sample.seed);
             let fields: Vec<_> = files[&name].iter().collect();
-            for put in of_kind(&objects, "op").filter(|op| text(&op["op"]).starts_with("put")) {
+            for put in of_kind(&objects, "op").filter(|op| text(&op["kind"]).starts_with("put")) {
                 let suffix = format!("#{}", put["seqno"]);
                 with_attributes += u64::from(assert_put(&place, put, &fields, &suffix));
             }
