@@ -13,6 +13,7 @@ pub(crate) mod args;
 mod finding_text;
 mod foreign_log;
 mod foreign_value;
+mod frame_bytes;
 mod header;
 mod hex_dump;
 mod keyspace_legend;

@@ -18,8 +18,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use super::hex_dump::HexLayout;
 use super::selection::Selection;
-use super::{Dump, foreign_log};
+use super::{Dump, foreign_log, frame_bytes};
 use crate::Settings;
 use crate::cli::{CliResult, CommandError, Output, Status, fields, finding, plural};
 use crate::dump::args::{ManifestArgs, ManifestVerb, StoreOption};
@@ -41,13 +42,16 @@ use view::ManifestView;
 impl ManifestVerb {
     /// Returns the one store or manifest that the subcommand reads.
     fn target(&self, store: &StoreOption) -> CliResult<PathBuf> {
-        let (ManifestVerb::Lsm { target, .. }
-        | ManifestVerb::File { target, .. }
-        | ManifestVerb::Diff { target, .. }
-        | ManifestVerb::Summarize { target }
-        | ManifestVerb::Check { target }
-        | ManifestVerb::Html { target, .. }) = self;
-        match &store.paths(target.path.as_slice())?[..] {
+        let given = match self {
+            ManifestVerb::Lsm { target, .. }
+            | ManifestVerb::File { target, .. }
+            | ManifestVerb::Diff { target, .. }
+            | ManifestVerb::Summarize { target }
+            | ManifestVerb::Check { target }
+            | ManifestVerb::Html { target, .. } => target.path.as_slice(),
+            ManifestVerb::At { file, .. } => std::slice::from_ref(file),
+        };
+        match &store.paths(given)?[..] {
             [path] => Ok(path.clone()),
             _ => Err(CommandError::Usage("give either DIR|FILE or --db DIR, not both".to_owned())),
         }
@@ -58,6 +62,8 @@ impl ManifestVerb {
 enum Mode<'a> {
     /// Lists the edits of the manifests at these paths.
     List(Vec<PathBuf>),
+    /// Shows the bytes of the manifests at these paths.
+    Hex(Vec<PathBuf>),
     /// Runs a subcommand on one store or manifest.
     Command(&'a ManifestVerb, PathBuf),
 }
@@ -65,7 +71,18 @@ enum Mode<'a> {
 impl Mode<'_> {
     /// Returns the mode, or an error if it does not fit the other options.
     fn of(args: &ManifestArgs) -> CliResult<Mode<'_>> {
-        let Some(verb) = &args.verb else { return Ok(Mode::List(args.store.paths(&args.paths)?)) };
+        let Some(verb) = &args.verb else {
+            let paths = args.store.paths(&args.paths)?;
+            if !args.hex {
+                return Ok(Mode::List(paths));
+            }
+            args.select.refuse("--hex")?;
+            for path in &paths {
+                foreign_log::reject_foreign(path, "--hex")?;
+            }
+            return Ok(Mode::Hex(paths));
+        };
+
         let refuse = |what: &str| Err(CommandError::Usage(what.to_owned()));
         if !args.paths.is_empty() || args.at.is_some() || args.history {
             return refuse(
@@ -79,6 +96,9 @@ impl Mode<'_> {
         if args.view.pretty {
             return refuse("--pretty cannot be used with a command");
         }
+        if args.hex {
+            return refuse("--hex cannot be used with a command");
+        }
         Ok(Mode::Command(verb, verb.target(&args.store)?))
     }
 }
@@ -86,6 +106,10 @@ impl Mode<'_> {
 pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
     let (verb, target) = match Mode::of(args)? {
         Mode::List(paths) => return list(args, &paths, out),
+        Mode::Hex(paths) => {
+            let layout = HexLayout::of(args.view, out);
+            return frame_bytes::hex(Dump::new(out), FileKind::Manifest, &paths, layout);
+        }
         Mode::Command(verb, target) => (verb, target),
     };
 
@@ -97,6 +121,10 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
         ManifestVerb::Diff { from, to, .. } => tree::diff(&mut dump, &target, *from, *to),
         ManifestVerb::Summarize { .. } => summarize::summarize(&mut dump, &target),
         ManifestVerb::Check { .. } => check::check(&mut dump, &target),
+        ManifestVerb::At { offset, .. } => {
+            foreign_log::reject_foreign(&target, "explaining a byte")?;
+            frame_bytes::at(FileKind::Manifest, &target, *offset, dump.out)
+        }
         ManifestVerb::Html { .. } if cfg!(target_family = "wasm") => {
             Err(CommandError::needs_the_program())
         }

@@ -1,6 +1,5 @@
 //! `beach-walDump`: dumps, follows and salvages WAL files.
 
-mod bytes;
 mod filter;
 mod follow;
 mod foreign;
@@ -17,20 +16,19 @@ mod window;
 use std::path::{Path, PathBuf};
 
 use super::foreign_log::reject_foreign;
+use super::frame_bytes;
 use super::hex_dump::HexLayout;
 use crate::SeqNo;
-use crate::cli::{CliResult, CommandError, Output, Status, fields};
+use crate::cli::{CliResult, CommandError, Output, fields};
 use crate::dump::Dump;
 use crate::dump::args::{WalArgs, WalVerb, WalWindow};
 use crate::foreign::store::journal::ForeignJournals;
 use crate::foreign::store::resolve::OpenTransactions;
-use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::inventory::StoreView;
-use crate::inspect::region::{Purpose, Region};
 use crate::inspect::wal_history::old_logs;
 use crate::inspect::{FileKind, live_files};
 use crate::vfs::os::OsVfs;
-use crate::vfs::{Access, Vfs};
+use crate::vfs::Vfs;
 use filter::{Criteria, Quota, RecordFilter};
 use last::Counted;
 use reader::{WalReader, read_ingests};
@@ -122,10 +120,10 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         }
         Mode::Hex(paths) => {
             let layout = HexLayout::of(args.view, out);
-            bytes::hex(Dump::new(out), &paths, layout)
+            frame_bytes::hex(Dump::new(out), FileKind::Wal, &paths, layout)
         }
         Mode::Unverified(paths) => super::unverified::wals(Dump::new(out), &paths),
-        Mode::At { file, offset } => at(file, offset, out),
+        Mode::At { file, offset } => frame_bytes::at(FileKind::Wal, file, offset, out),
         Mode::Salvage { bad, good } => salvage::salvage(bad, good, out),
     }
 }
@@ -296,31 +294,4 @@ fn has_retained_wals(dir: &Path) -> crate::Result<bool> {
         Some(store) => store.files.iter().any(|it| it.source.is_wal && !it.is_live),
         None => !old_logs(&OsVfs, &StoreView::take(&OsVfs, dir)?)?.is_empty(),
     })
-}
-
-fn at(path: &Path, offset: u64, out: &mut Output) -> CliResult {
-    let file = OsVfs.open(path, Access::Read)?;
-    let found = frames::region_at(&*file, FileKind::Wal, &FileExpectation::default(), offset)?;
-    let Some(region) = found else {
-        let size = file.size()?;
-        out.hint(format_args!("{} has only {size} bytes", path.display()));
-        out.summary(fields!(regions: 0))?;
-        return Ok(Status::Negative);
-    };
-
-    out.line(format!("{}@{offset:#x}: {}", path.display(), region_line(&region)))?;
-    out.report(fields!("region", ..region: &region, byte: offset))?;
-    let status = match region.purpose {
-        Purpose::Unexplained => Status::Corruption,
-        _ => Status::Done,
-    };
-    out.end(status, fields!(regions: 1))
-}
-
-/// Formats a region, as in `batch frame at 0x40: first seqno = 1 (field, 8 bytes from 0x58)`.
-fn region_line(region: &Region) -> String {
-    let Region { offset, size, purpose, part, name, value, .. } = region;
-    let value = if value.is_empty() { String::new() } else { format!(" = {value}") };
-    let s = if *size == 1 { "" } else { "s" };
-    format!("{part}: {name}{value} ({purpose}, {size} byte{s} from {offset:#x})")
 }

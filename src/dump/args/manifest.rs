@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::FileNumber;
 use crate::cli::args::{Common, TimeArgs, ViewArgs};
-use crate::dump::args::shared::{SelectArgs, StoreOption};
+use crate::dump::args::shared::{SelectArgs, StoreOption, parse_offset};
 
 /// Show a manifest's edits and the resulting LSM tree
 ///
@@ -18,7 +18,7 @@ use crate::dump::args::shared::{SelectArgs, StoreOption};
 /// is shown but does not count as corruption.
 ///
 /// Manifests and directories of LevelDB, RocksDB and Pebble are also supported, whatever their
-/// names. The only subcommand that accepts them is lsm.
+/// names. The only subcommand that accepts them is lsm, and --hex does not.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-manifest", subcommand_precedence_over_arg = true)]
 // Clap's own usage line puts the paths before the command, which is an error.
@@ -42,6 +42,10 @@ pub(crate) struct ManifestArgs {
     /// Show only the last N of the selected edits
     #[arg(long, value_name = "N", conflicts_with = "limit")]
     pub last: Option<u64>,
+    /// Show an annotated hex dump, including the bytes of corrupt frames. For keys in hexadecimal,
+    /// see --enc
+    #[arg(long, conflicts_with_all = ["at", "history", "since", "until", "last"])]
+    pub hex: bool,
     #[command(flatten)]
     pub store: StoreOption,
     #[command(flatten)]
@@ -90,6 +94,17 @@ pub(crate) enum ManifestVerb {
     Check {
         #[command(flatten)]
         target: HistoryArgs,
+    },
+    /// Show the part, field and value that a byte belongs to
+    ///
+    /// The exit status is 3 if the byte cannot be explained, and 1 if the offset is past the end of
+    /// the file. For the tree after an earlier edit, see `lsm --at`.
+    At {
+        /// The manifest
+        file: PathBuf,
+        /// The offset of the byte, in decimal or hexadecimal (0x62)
+        #[arg(value_parser = parse_offset)]
+        offset: u64,
     },
     /// Write a self-contained HTML page that animates the LSM tree's history
     #[cfg_attr(target_family = "wasm", command(skip))]

@@ -65,7 +65,7 @@ pub(crate) struct WalArgs {
     pub tail: bool,
     /// Show an annotated hex dump, including the bytes of corrupt frames. For keys and values in
     /// hexadecimal, see --enc
-    #[arg(long, conflicts_with_all = ["ops", "json", "old", "follow", "tail", "unverified"])]
+    #[arg(long, conflicts_with_all = ["ops", "old", "follow", "tail", "unverified"])]
     #[arg(conflicts_with_all = ["since", "until", "from_seq", "to_seq", "op", "last", "stats"])]
     pub hex: bool,
     /// Print only the readable part of truncated and corrupt records (LevelDB, RocksDB and Pebble)
