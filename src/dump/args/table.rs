@@ -72,6 +72,9 @@ pub(crate) enum TableVerb {
         offset: u64,
     },
     /// Look up a key: show the Bloom filter's result, the candidate block, and every version
+    ///
+    /// The key's hash selects one line of the Bloom filter, and a few of that line's 512 bits. They
+    /// are shown with their values. The key passes the filter only if all of them are 1.
     Get {
         /// An SSTable or a store directory. In a store, every SSTable that may contain the key is
         /// searched

@@ -13,7 +13,7 @@ use crate::dump::selection::unknown_keyspace;
 use crate::dump::table_files::TableFile;
 use crate::foreign::store::parts::{ForeignBlock, ForeignItem, read_foreign_table};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals, TableTotals};
-use crate::inspect::{Finding, TableMeta, live_files};
+use crate::inspect::{Finding, KeyProbes, TableMeta, live_files};
 use crate::session::Catalog;
 use crate::shell_command::ShellCommand;
 use crate::vfs::File;
@@ -180,14 +180,18 @@ fn in_foreign_table(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> Cl
 
 fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
     match item {
-        GetItem::Filter(answer) => {
-            dump.out.report(fields!("filter", answer))?;
+        GetItem::Filter(answer, probes) => {
+            dump.out.report(fields!("filter", answer, ..probes))?;
             dump.out.line(match answer {
                 FilterAnswer::None => "filter: none, every key passes",
                 FilterAnswer::Unknown => "filter: corrupt, no answer",
                 FilterAnswer::Negative => "filter: negative, the key is not here",
                 FilterAnswer::Passes => "filter: passes, the key may be here",
-            })
+            })?;
+            match probes {
+                Some(probes) => print_probes(dump, probes),
+                None => Ok(()),
+            }
         }
         GetItem::Block(block, handle, versions) => {
             dump.out.report(fields!("block", block, ..handle, versions))?;
@@ -204,6 +208,15 @@ fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
             dump.out.line(format!("{}{}", verdict(found), affected_keys(dump, found)))
         }
     }
+}
+
+/// Prints the positions of the probed bits, and the value of each below it.
+fn print_probes(dump: &mut Dump<'_>, KeyProbes { line, bits }: &KeyProbes) -> CliResult<()> {
+    let label = format!("probed bits of line {line}");
+    let positions: String = bits.iter().map(|it| format!("{:4}", it.bit)).collect();
+    let values: String = bits.iter().map(|it| format!("{:4}", u8::from(it.is_set))).collect();
+    dump.out.line(format_args!("    {label} {positions}"))?;
+    dump.out.line(format_args!("    {:1$} {values}", "their values", label.len()))
 }
 
 /// Prints the entry with this index in its block. `offset` is the place of its value in the file.

@@ -6,7 +6,7 @@ use super::EntryReport;
 use super::parts::{PartName, Parts};
 use crate::error::{Error, Result};
 use crate::format::block::{Block, Codec};
-use crate::format::bloom_filter;
+use crate::format::bloom_filter::{self, KeyProbes};
 use crate::format::key::Trailer;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::Handle;
@@ -18,8 +18,8 @@ use crate::vfs::File;
 /// One step of a lookup.
 #[derive(Debug)]
 pub enum GetItem<'a> {
-    /// The result of the Bloom filter check.
-    Filter(FilterAnswer),
+    /// The result of the Bloom filter check, and the bits that decide it if the filter has any.
+    Filter(FilterAnswer, Option<KeyProbes>),
     /// A data block that may hold the key according to the index: its ordinal, its location, and
     /// the number of versions of the key in it.
     Block(u64, Handle, u64),
@@ -103,7 +103,8 @@ fn get_in<E: From<Error>>(
     }
 
     let answer = check_filter(parts, user);
-    visit(GetItem::Filter(answer))?;
+    let probes = parts.filter.value.as_ref().and_then(|it| it.probes_of(bloom_filter::hash(user)));
+    visit(GetItem::Filter(answer, probes))?;
     for (position, handle) in candidates(parts, user)? {
         search_block(parts, position, handle, user, &mut totals, visit)?;
     }

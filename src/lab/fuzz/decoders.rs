@@ -162,7 +162,9 @@ pub(super) fn filter(bytes: &[u8]) {
         let _ = filter.probes();
         let _ = filter.line_count();
         let _ = filter.size();
-        let _ = filter.may_contain(bloom_filter::hash(bytes));
+        let hash = bloom_filter::hash(bytes);
+        let are_set = filter.probes_of(hash).is_none_or(|it| it.bits.iter().all(|bit| bit.is_set));
+        assert_eq!(filter.may_contain(hash), are_set, "the probed bits contradict the lookup");
         let _ = filter.may_contain(0);
         let _ = filter.may_contain(u64::MAX);
     }
