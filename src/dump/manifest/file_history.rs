@@ -5,6 +5,7 @@ use std::path::Path;
 use super::read_history;
 use crate::cli::{CliResult, Status, TextTable, fields, plural, size};
 use crate::dump::Dump;
+use crate::dump::range_reach::table_fields;
 use crate::inspect::manifest::file_history::{Descendant, FileEvent, FileEventKind, FileHistory};
 use crate::inspect::{TableMeta, utc};
 use crate::{FileNumber, Level};
@@ -71,18 +72,17 @@ fn list(files: &[FileNumber]) -> String {
 
 fn table(dump: &mut Dump<'_>, level: Option<Level>, table: &TableMeta) -> CliResult<()> {
     let level = level.unwrap_or_default();
-    dump.out.report(fields!("table", level, ..table))?;
+    dump.out.report(fields!("table", level, ..table: table_fields(table)))?;
     let TableMeta { number, id, entries, tombstones, min_seqno, max_seqno, .. } = table;
     let bytes = size(table.size);
     let raw = size(table.raw_bytes);
-    let smallest = dump.key(&table.smallest);
-    let largest = dump.key(&table.largest);
+    let keys = dump.key_range(table);
     dump.out.line(format!("table {number}, id {id}, {bytes}, {raw} of keys and values"))?;
     dump.out.line(format!(
         "  {entries} entries, {}, seqno {min_seqno}..{max_seqno}",
         plural(*tombstones, "tombstone")
     ))?;
-    dump.out.line(format!("  {smallest} .. {largest}"))
+    dump.out.line(format!("  {keys}"))
 }
 
 fn descendants(dump: &mut Dump<'_>, history: &FileHistory) -> CliResult<()> {

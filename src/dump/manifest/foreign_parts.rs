@@ -185,6 +185,7 @@ impl VersionPart for ForeignVersion {
                 seqnos: None,
                 first_key: &table.keys.0,
                 last_key: &table.keys.1,
+                reach: None,
             });
             let title = match state.families.len() {
                 1 => format!("Tree after edit {edit}"),

@@ -12,6 +12,7 @@ use crate::cli::{CliResult, TextTable, fields, finding, plural, size};
 use crate::dump::Dump;
 use crate::dump::finding_text::verdict;
 use crate::dump::part::Part;
+use crate::dump::range_reach::{RangeReach, table_fields};
 use crate::inspect::manifest::ManifestEdit;
 use crate::inspect::{Edit, Finding, Period, State, TableMeta, utc};
 use crate::text::datetime::{date_and_time, is_utc};
@@ -90,7 +91,7 @@ impl Part for StoreVersion {
             logs: state.logs.len(),
         ))?;
         for (level, table) in state.tables() {
-            dump.out.report(fields!("table", level, ..table))?;
+            dump.out.report(fields!("table", level, ..table: table_fields(table)))?;
         }
         for wal in state.logs.values() {
             dump.out.report(fields!("log", ..wal: wal.meta, end: wal.end))?;
@@ -119,6 +120,7 @@ impl VersionPart for StoreVersion {
             seqnos: Some((table.min_seqno, table.max_seqno)),
             first_key: &table.smallest.user,
             last_key: &table.largest.user,
+            reach: RangeReach::of(&table.ranges.tombstones),
         });
         let title = format!("Tree after edit {}", state.edits);
         let mut outline =
@@ -146,7 +148,7 @@ fn content(edit: &Edit) -> impl Serialize {
     let sized = |(number, size): &(FileNumber, u64)| fields!(number: *number, size: *size);
     let ended = |(number, end): &(FileNumber, u64)| fields!(number: *number, end: *end);
     let tables_removed = edit.tables_removed.iter().map(|(level, number)| fields!(number, level));
-    let tables_added = edit.tables_added.iter().map(|(level, table)| fields!(level, ..table));
+    let tables_added = edit.tables_added.iter().map(|(level, table)| fields!(level, ..table: table_fields(table)));
 
     fields!(
         time_ms: edit.time_ms,
@@ -175,12 +177,11 @@ fn content(edit: &Edit) -> impl Serialize {
 pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> {
     let mut tree = TextTable::new("level\ttable\tsize\tentries\ttombstones\tkeys");
     for (level, table) in state.tables() {
-        let TableMeta { number, entries, tombstones, smallest, largest, .. } = table;
+        let TableMeta { number, entries, tombstones, .. } = table;
         let bytes = size(table.size);
-        let smallest = dump.key(smallest);
-        let largest = dump.key(largest);
+        let keys = dump.key_range(table);
         tree.row(format_args!(
-            "{level}\t{number}\t{bytes}\t{entries}\t{tombstones}\t{smallest} .. {largest}"
+            "{level}\t{number}\t{bytes}\t{entries}\t{tombstones}\t{keys}"
         ));
     }
     if state.tree.count() == 0 {
@@ -262,10 +263,9 @@ fn changes(edit: &Edit) -> Vec<String> {
 
 fn table_text(dump: &Dump<'_>, table: &TableMeta) -> String {
     let TableMeta { id, size, entries, tombstones, min_seqno, max_seqno, .. } = table;
-    let smallest = dump.key(&table.smallest);
-    let largest = dump.key(&table.largest);
+    let keys = dump.key_range(table);
     format!(
-        "id {id}, {size} bytes, {}, {}, seqno {min_seqno}..{max_seqno}, {smallest} .. {largest}",
+        "id {id}, {size} bytes, {}, {}, seqno {min_seqno}..{max_seqno}, {keys}",
         plural(*entries, "entry"),
         plural(*tombstones, "tombstone"),
     )

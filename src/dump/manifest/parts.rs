@@ -4,6 +4,7 @@ use super::file_list::FileList;
 use crate::SeqNo;
 use crate::cli::output::{Style, YELLOW};
 use crate::dump::part::Part;
+use crate::dump::range_reach::RangeReach;
 use crate::inspect::Finding;
 
 pub(super) trait EditPart: Part {
@@ -59,6 +60,8 @@ pub(super) struct TreeRow<'a> {
     pub(super) seqnos: Option<(SeqNo, SeqNo)>,
     pub(super) first_key: &'a [u8],
     pub(super) last_key: &'a [u8],
+    /// Another engine's manifest has none, because its last key includes the range deletions.
+    pub(super) reach: Option<RangeReach<'a>>,
 }
 
 /// The form and the order of the keys in a tree.

@@ -9,6 +9,7 @@ use super::terminal::TerminalView;
 use super::view::ManifestView;
 use crate::cli::{CliResult, CommandError, Status, fields, plural, size};
 use crate::dump::Dump;
+use crate::dump::range_reach::table_fields;
 use crate::dump::view::{FrameView, JsonView};
 use crate::inspect::manifest::history::{HistoryEvent, between};
 use crate::inspect::{State, TableMeta, utc};
@@ -161,14 +162,14 @@ fn table_change(
     to: Option<Level>,
     table: &TableMeta,
 ) -> CliResult<()> {
-    let change = fields!(what: kind, to_level: to, level, ..table);
+    let change = fields!(what: kind, to_level: to, level, ..table: table_fields(table));
     dump.out.report(fields!("change", ..change))?;
     let sign = match kind {
         "removed" => "-",
         "added" => "+",
         _ => "~",
     };
-    let keys = format!("{} .. {}", dump.key(&table.smallest), dump.key(&table.largest));
+    let keys = dump.key_range(table);
     let to = to.map(|to| format!(" to {to}")).unwrap_or_default();
     let number = table.number;
     let bytes = size(table.size);

@@ -11,6 +11,7 @@ use crate::cli::{ByteString, CliResult, Output, fields, finding, plural};
 use crate::dump::Dump;
 use crate::dump::finding_text::{affected_keys, verdict};
 use crate::dump::part::Part;
+use crate::dump::range_reach::{RangeReach, tombstone_list};
 use crate::inspect::table::{BlockReport, EntryReport, FooterReport, TableItem};
 use crate::inspect::{Filter, Finding, Handle, InternalKey, Properties, utc};
 
@@ -40,7 +41,8 @@ impl Part for NativePart<'_> {
                 Ok(())
             }
             TableItem::Properties(handle, properties) => {
-                dump.out.report(fields!("properties", ..handle, ..properties))
+                let range_tombstones = tombstone_list(&properties.ranges.tombstones);
+                dump.out.report(fields!("properties", ..handle, ..properties, range_tombstones))
             }
             TableItem::Filter(handle, filter) => dump.out.report(fields!(
                 "filter",
@@ -161,6 +163,9 @@ fn property_lines(dump: &Dump<'_>, properties: &Properties) -> Vec<String> {
             properties.comparator
         ),
     ];
+    if let Some(reach) = RangeReach::of(&properties.ranges.tombstones) {
+        lines.push(reach.physical_text(dump));
+    }
     if let Some(period) = properties.written {
         lines.push(format!("entries written {period}"));
     }

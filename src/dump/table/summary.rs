@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::view::TablePart;
 use crate::SeqNo;
 use crate::cli::{Output, plural};
+use crate::dump::range_reach::RangeReach;
 use crate::foreign::store::parts::{ForeignBlock, ForeignHandle, ForeignHead};
 use crate::inspect::table::{TableItem, TableTotals};
 use crate::inspect::{Filter, Finding, Origin, Properties};
@@ -24,6 +25,8 @@ pub(super) struct TableSummary {
     pub(super) totals: TableTotals,
     /// The first and the last key, formatted for output.
     pub(super) keys: Option<[String; 2]>,
+    /// A description of how far the range tombstones reach, if there are any.
+    pub(super) reach: Option<String>,
     /// The lowest and the highest sequence number.
     pub(super) seqnos: Option<(SeqNo, SeqNo)>,
     /// The compression algorithms that the data blocks use.
@@ -97,6 +100,8 @@ impl TableSummary {
             TableItem::Properties(_, properties) => {
                 let bounds = [&properties.smallest, &properties.largest];
                 self.recorded_keys = Some(bounds.map(|key| out.data.compact_key(&key.user)));
+                let reach = RangeReach::of(&properties.ranges.tombstones);
+                self.reach = reach.map(|reach| reach.terminal_text(out));
                 self.recorded_seqnos = Some((properties.min_seqno, properties.max_seqno));
                 self.distinct_keys = properties.distinct_keys;
                 self.origin = Some(native_origin(properties));

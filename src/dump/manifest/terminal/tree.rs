@@ -5,6 +5,7 @@ use crate::cli::output::BOLD;
 use crate::cli::terminal_table::{SstableRow, print_sstables, print_wrapped};
 use crate::cli::{CliResult, Output, plural, size};
 use crate::dump::manifest::parts::{KeyKind, TreeRow};
+use crate::dump::range_reach::{RangeReach, note_below_row};
 
 /// A tree with more SSTables than this has one row per level.
 const TABLE_ROWS_MAX: usize = 20;
@@ -38,7 +39,7 @@ impl TerminalView {
                 KeyKind::Stored => out.data.compact_key(key),
                 KeyKind::Bytewise | KeyKind::Custom => out.data.compact_user_key(key),
             });
-            let TreeRow { level, name, size, counts, seqnos, .. } = table;
+            let TreeRow { level, name, size, counts, seqnos, reach, .. } = table;
             let level = Some(level);
             rows.push(SstableRow {
                 level,
@@ -47,6 +48,7 @@ impl TerminalView {
                 counts,
                 seqnos,
                 keys,
+                notes: Vec::from_iter(reach.map(|reach| note_below_row(&reach.terminal_text(out)))),
                 ..SstableRow::default()
             });
         }
@@ -74,6 +76,7 @@ fn level_row<'a>(tables: &[TreeRow<'a>], kind: KeyKind) -> Option<TreeRow<'a>> {
         seqnos: None,
         first_key,
         last_key,
+        reach: tables.iter().filter_map(|it| it.reach).reduce(RangeReach::union),
     })
 }
 

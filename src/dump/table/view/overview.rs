@@ -15,6 +15,7 @@ use crate::cli::terminal_table::{
 use crate::cli::{CliResult, Output, Status, finding, plural, size};
 use crate::dump::Dump;
 use crate::dump::finding_text::FindingText;
+use crate::dump::range_reach::note_below_row;
 use crate::dump::selection::Selection;
 use crate::dump::table::entry::Entry;
 use crate::dump::table::filter::EntryFilter;
@@ -100,12 +101,15 @@ impl TableView for Overview {
     ) -> CliResult<()> {
         let mut summary = std::mem::take(&mut self.summary);
         summary.finish(&totals.read, /* has_entries */ self.store.is_none());
-        let notes = self.finding_lines(dump.out, &summary);
+        let mut notes = self.finding_lines(dump.out, &summary);
         let path = table.file.path();
         let Some(store) = &mut self.store else {
             return self.print_file(dump, table, &summary, notes);
         };
 
+        if let Some(reach) = &summary.reach {
+            notes.insert(0, note_below_row(reach));
+        }
         self.first_row.get_or_insert_with(|| path.to_owned());
         store.totals.add(totals);
         store.rows.push(SstableRow {
@@ -219,6 +223,9 @@ impl Overview {
             }
             fact(out, "first key", &keys.cells[0])?;
             fact(out, "last key", &keys.cells[1])?;
+        }
+        if let Some(reach) = &summary.reach {
+            fact(out, "deletes", reach)?;
         }
 
         let totals = &summary.totals;
