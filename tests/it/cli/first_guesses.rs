@@ -22,7 +22,7 @@ fn a_first_guess_gets_a_right_tip_or_none() {
         ("beach --database s get a", Some("--db")),
         ("beach-sstDump --path s", Some("--db")),
         ("beach-crash run --store s", Some("--db")),
-        ("beach-manifest --hex s", Some("--enc hex")),
+        ("beach-manifest --key_hex s", Some("--enc hex")),
         ("beach-walDump --key_hex s", Some("--enc hex")),
         ("beach get --ks users a", Some("--keyspace")),
         ("beach backup --skip-verify b", Some("--no-verify")),

@@ -280,6 +280,7 @@ fn the_output_in_a_pipe_matches_the_golden_file() {
         "beach-sstDump rocksdb/base",
         "beach-manifest v3/crashed",
         "beach-manifest v3/fresh --json",
+        "beach-manifest v3/fresh --hex",
         "beach-manifest rocksdb/base",
         "beach --db v3/crashed find key00 --prefix",
         "beach --db v3/fresh scan",

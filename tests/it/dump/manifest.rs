@@ -1,5 +1,6 @@
 //! `beach-manifest` and its commands.
 
+mod bytes;
 mod corrupt;
 mod directory;
 mod html;
