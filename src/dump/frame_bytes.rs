@@ -25,7 +25,9 @@ pub(super) fn hex(
     let pick = |live: LiveFiles| {
         Ok(match kind {
             FileKind::Wal => live.wals,
-            FileKind::Manifest => Vec::from_iter(live.manifest.map(|it| (it, live.manifest_expect))),
+            FileKind::Manifest => {
+                Vec::from_iter(live.manifest.map(|it| (it, live.manifest_expect)))
+            }
         })
     };
 
@@ -54,7 +56,11 @@ pub(super) fn hex(
 
 /// Returns the corruption in a file. Some of it, such as a wrong sequence number, belongs to no single
 /// field.
-fn corruption(file: &dyn File, kind: FileKind, expect: &FileExpectation) -> CliResult<Vec<Finding>> {
+fn corruption(
+    file: &dyn File,
+    kind: FileKind,
+    expect: &FileExpectation,
+) -> CliResult<Vec<Finding>> {
     let mut findings = Vec::new();
     let mut keep = |found: Option<&Finding>| -> CliResult<()> {
         findings.extend(found.filter(|found| found.is_corruption()).cloned());

@@ -54,7 +54,11 @@ impl<'a> Splitter<'a> {
             None => format!("unknown field {tag}{suffix}"),
         };
         self.push(1, format!("tag of {name}"), tag);
-        self.push(reader.position() - 1 - content.len(), format!("length of {name}"), content.len());
+        self.push(
+            reader.position() - 1 - content.len(),
+            format!("length of {name}"),
+            content.len(),
+        );
 
         let mut inner = Splitter::new(content);
         match field.map(|field| inner.content(field.content, &name)) {

@@ -148,7 +148,8 @@ fn content(edit: &Edit) -> impl Serialize {
     let sized = |(number, size): &(FileNumber, u64)| fields!(number: *number, size: *size);
     let ended = |(number, end): &(FileNumber, u64)| fields!(number: *number, end: *end);
     let tables_removed = edit.tables_removed.iter().map(|(level, number)| fields!(number, level));
-    let tables_added = edit.tables_added.iter().map(|(level, table)| fields!(level, ..table: table_fields(table)));
+    let tables_added =
+        edit.tables_added.iter().map(|(level, table)| fields!(level, ..table: table_fields(table)));
 
     fields!(
         time_ms: edit.time_ms,
@@ -180,9 +181,7 @@ pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> 
         let TableMeta { number, entries, tombstones, .. } = table;
         let bytes = size(table.size);
         let keys = dump.key_range(table);
-        tree.row(format_args!(
-            "{level}\t{number}\t{bytes}\t{entries}\t{tombstones}\t{keys}"
-        ));
+        tree.row(format_args!("{level}\t{number}\t{bytes}\t{entries}\t{tombstones}\t{keys}"));
     }
     if state.tree.count() == 0 {
         dump.out.line("no tables")?;

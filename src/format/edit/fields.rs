@@ -1,6 +1,10 @@
 //! Encodes and decodes the tagged fields of an edit.
 
-use super::tags::{CAUSE, COUNTERS, JOB, LAST_SEQNO, LINEAGE, NEXT_FILE, REASON, STORE, TABLE_ADDED, TABLE_REMOVED, TIME, TIMELINE, WAL_ADDED, WAL_DROPPED, WAL_ENDED, WAL_GROWN, WAL_SYNCED, WALS_DROPPED_UPTO};
+use super::tags::{
+    CAUSE, COUNTERS, JOB, LAST_SEQNO, LINEAGE, NEXT_FILE, REASON, STORE, TABLE_ADDED,
+    TABLE_REMOVED, TIME, TIMELINE, WAL_ADDED, WAL_DROPPED, WAL_ENDED, WAL_GROWN, WAL_SYNCED,
+    WALS_DROPPED_UPTO,
+};
 use super::{Cause, Counters, Edit, Lineage, LogMeta, Reason, StoreInfo};
 use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
 use crate::format::table::TableMeta;

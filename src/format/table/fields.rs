@@ -35,7 +35,10 @@ pub(super) struct TaggedFields<'a> {
 
 impl<'a> TaggedFields<'a> {
     /// Splits the bytes into fields; no tag may occur twice.
-    pub(super) fn decode(bytes: &'a [u8], declared: &'static [TaggedField]) -> Result<TaggedFields<'a>, String> {
+    pub(super) fn decode(
+        bytes: &'a [u8],
+        declared: &'static [TaggedField],
+    ) -> Result<TaggedFields<'a>, String> {
         let mut cursor = ByteReader::new(bytes);
         let mut fields: Vec<(u8, &[u8])> = Vec::new();
         while !cursor.is_empty() {

@@ -162,7 +162,8 @@ impl Properties {
     }
 
     pub(crate) fn has_named_blocks(encoded: &[u8]) -> bool {
-        TaggedFields::decode(encoded, PROPERTY_FIELDS).is_ok_and(|fields| fields.optional(NAMED_BLOCKS).is_some())
+        TaggedFields::decode(encoded, PROPERTY_FIELDS)
+            .is_ok_and(|fields| fields.optional(NAMED_BLOCKS).is_some())
     }
 
     /// Appends the content of the properties block.
@@ -237,7 +238,11 @@ impl Properties {
                 Some(&[from_ms, to_ms]) => Some(Period { from_ms, to_ms }),
                 _ => None,
             },
-            block_settings: match fields.optional(BLOCK_SETTINGS).and_then(coding::numbers).as_deref() {
+            block_settings: match fields
+                .optional(BLOCK_SETTINGS)
+                .and_then(coding::numbers)
+                .as_deref()
+            {
                 Some(&[size, flag]) => BlockSettings { size, is_compressed: flag != 0 },
                 _ => BlockSettings::default(),
             },

@@ -4,7 +4,9 @@ use super::block::StoredBlock;
 use crate::error::Error;
 use crate::format::block::{Block, BlockKind, Codec, TRAILER_SIZE, zstd};
 use crate::format::key::Trailer;
-use crate::format::table::{BlockPlace, FOOTER_SIZE, Footer, LeafPlace, PIECE_LINES, PROPERTY_FIELDS, Root, leaves};
+use crate::format::table::{
+    BlockPlace, FOOTER_SIZE, Footer, LeafPlace, PIECE_LINES, PROPERTY_FIELDS, Root, leaves,
+};
 use crate::inspect::region::{Purpose, RegionWriter, preview};
 use crate::inspect::utc;
 use crate::types::ValueKind;

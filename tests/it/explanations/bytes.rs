@@ -18,7 +18,9 @@ use beachdb::{Attributes, BottomCompression, Compression, Keyspace, Options, Res
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::stores::history::{DIR, Dice, HistoryRunner, HistoryStep, STRATEGIES, TestCase, run_step};
+use crate::stores::history::{
+    DIR, Dice, HistoryRunner, HistoryStep, STRATEGIES, TestCase, run_step,
+};
 use crate::stores::random::bytes;
 use crate::support::{MANIFEST, RunResult, SST, TestDir, WAL, by_tier, chosen_seeds, noise};
 
@@ -423,8 +425,13 @@ fn no_key_of_an_index_is_labelled_like_a_delete() {
         for (name, fields) in sample.fields(&sample.on_disk(), SST) {
             for field in fields {
                 if field.part.starts_with("index") || field.part.starts_with("root") {
-                    assert!(!field.value.contains("DEL"), "seed {}, {name}: {field:?}", sample.seed);
-                    shortened += u64::from(field.name.starts_with("trailer") && field.bytes == [0; 8]);
+                    assert!(
+                        !field.value.contains("DEL"),
+                        "seed {}, {name}: {field:?}",
+                        sample.seed
+                    );
+                    shortened +=
+                        u64::from(field.name.starts_with("trailer") && field.bytes == [0; 8]);
                 }
             }
         }
@@ -542,7 +549,8 @@ fn json_and_at_agree_with_the_hex_dump() {
             ran.assert_valid("hex");
             let regions = ran.of_kind("region");
             assert_eq!(regions.len(), fields.len());
-            for (region, field) in regions.iter().zip(&fields).filter(|(_, it)| it.part != "unused") {
+            for (region, field) in regions.iter().zip(&fields).filter(|(_, it)| it.part != "unused")
+            {
                 let expected = json!([field.place.start, field.name, hex::encode(&field.bytes)]);
                 assert_eq!(json!([region["offset"], region["name"], region["hex"]]), expected);
             }
@@ -634,14 +642,16 @@ fn get_shows_the_bits_that_the_specification_probes() {
             let Probes { line, bits } = filter.probe(key.as_bytes());
             let passes = filter.passes(key.as_bytes());
             let answer = if passes { "passes" } else { "negative" };
-            let list: Vec<_> = bits.iter().map(|(bit, set)| json!({"bit": bit, "set": set})).collect();
+            let list: Vec<_> =
+                bits.iter().map(|(bit, set)| json!({"bit": bit, "set": set})).collect();
             let expected = json!({"t": "filter", "answer": answer, "line": line, "bits": list});
             assert_eq!(shown, expected, "{place}");
             assert_eq!(is_false_positive, passes && key != present, "{place}");
 
             let printed = one_line(&dir.tool(SST, &["get", name, &key]).out);
             let positions: String = bits.iter().map(|(bit, _)| format!(" {bit}")).collect();
-            let values: String = bits.iter().map(|(_, set)| format!(" {}", u8::from(*set))).collect();
+            let values: String =
+                bits.iter().map(|(_, set)| format!(" {}", u8::from(*set))).collect();
             let expected = format!("probed bits of line {line}{positions} their values{values} ");
             assert!(printed.contains(&expected), "{place}: {expected:?} is not in {printed:?}");
         }
@@ -726,7 +736,8 @@ fn json_lists_the_range_tombstones_of_each_sstable() {
 
         let edits = sample.dump(&dir, MANIFEST, &["--json"]).of_kind("edit");
         let mut described: Vec<Value> = Vec::new();
-        described.extend(edits.iter().filter_map(|it| it["tables_added"].as_array()).flatten().cloned());
+        described
+            .extend(edits.iter().filter_map(|it| it["tables_added"].as_array()).flatten().cloned());
         let last = number(&edits.last().expect("an edit")["edit"]);
         let [before, last] = [last - 2, last].map(|edit| edit.to_string());
         let newest = sample.last.keys().filter_map(|name| table_number(name)).max();
@@ -739,7 +750,8 @@ fn json_lists_the_range_tombstones_of_each_sstable() {
         ] {
             let ran = dir.tool(MANIFEST, &[words, &["--json"]].concat());
             ran.assert_valid(schema);
-            let found: Vec<_> = ran.objects().into_iter().filter(|it| it["entries"].is_u64()).collect();
+            let found: Vec<_> =
+                ran.objects().into_iter().filter(|it| it["entries"].is_u64()).collect();
             assert!(!found.is_empty(), "seed {}, {words:?}: {}", sample.seed, ran.err);
             described.extend(found);
         }
