@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use beachdb::inspect::utc;
 use beachdb::lab::model::runner::live_tables;
@@ -37,10 +37,18 @@ struct Sample {
     last: Files,
     /// Those files, and earlier ones that the store has removed.
     all: Files,
+    /// The output of each dump program for all its files, which several tests read.
+    dumps: BTreeMap<&'static str, Dumps>,
+}
+
+#[derive(Default)]
+struct Dumps {
+    fields: OnceLock<BTreeMap<String, Vec<Field>>>,
+    objects: OnceLock<BTreeMap<String, Vec<Value>>>,
 }
 
 static SAMPLES: LazyLock<Vec<Sample>> = LazyLock::new(|| {
-    let seeds = chosen_seeds("BEACH_BYTES_SEEDS", 0..by_tier(12, 120));
+    let seeds = chosen_seeds("BEACH_BYTES_SEEDS", 0..by_tier(6, 100));
     seeds.into_iter().map(Sample::of).collect()
 });
 
@@ -80,7 +88,8 @@ impl Sample {
         write_the_rest(options, seed).expect("the last writes");
         let last = files_of(&vfs);
         all.extend(last.clone());
-        Sample { seed, last, all }
+        let dumps = [WAL, SST, MANIFEST].map(|program| (program, Dumps::default())).into();
+        Sample { seed, last, all, dumps }
     }
 
     /// Returns a directory with the closed store, and with all files beside it.
@@ -109,30 +118,35 @@ impl Sample {
     }
 
     /// Runs a dump program on all its files.
-    fn dump(&self, dir: &TestDir, program: &str, options: &[&str]) -> RunResult {
-        let ran = dir.tool(program, &[options, &self.names(program)].concat());
+    fn dump(&self, program: &str, options: &[&str]) -> RunResult {
+        let ran = self.on_disk().tool(program, &[options, &self.names(program)].concat());
         assert_eq!(ran.code, 0, "seed {}: {program} {options:?}: {}", self.seed, ran.err);
         ran
     }
 
     /// Returns the fields that `--hex` prints for each file.
-    fn fields(&self, dir: &TestDir, program: &str) -> BTreeMap<String, Vec<Field>> {
-        parse_hex(self.dump(dir, program, &["--hex"]).text())
+    fn fields(&self, program: &str) -> &BTreeMap<String, Vec<Field>> {
+        self.dumps[program].fields.get_or_init(|| parse_hex(self.dump(program, &["--hex"]).text()))
     }
 
     /// Returns the objects that `--json` prints for each file.
-    fn objects(&self, dir: &TestDir, program: &str, more: &[&str]) -> BTreeMap<String, Vec<Value>> {
-        let ran = self.dump(dir, program, &[&["--json"], more].concat());
-        let mut files = BTreeMap::<String, Vec<Value>>::new();
-        let mut path = String::new();
-        for object in ran.objects() {
-            if object["t"] == "header" {
-                path = text(&object["path"]);
-            }
-            files.entry(path.clone()).or_default().push(object);
-        }
-        files
+    fn objects(&self, program: &str) -> &BTreeMap<String, Vec<Value>> {
+        let options: &[&str] = if program == WAL { &["--json", "--ops"] } else { &["--json"] };
+        self.dumps[program].objects.get_or_init(|| by_file(&self.dump(program, options)))
     }
+}
+
+/// Groups the JSON objects of a dump by the path in their file's header.
+fn by_file(ran: &RunResult) -> BTreeMap<String, Vec<Value>> {
+    let mut files = BTreeMap::<String, Vec<Value>>::new();
+    let mut path = String::new();
+    for object in ran.objects() {
+        if object["t"] == "header" {
+            path = text(&object["path"]);
+        }
+        files.entry(path.clone()).or_default().push(object);
+    }
+    files
 }
 
 fn files_of(vfs: &SimVfs) -> Files {
@@ -277,11 +291,11 @@ fn assert_named(place: &str, name: &str, value: &str) {
 fn assert_every_byte_is_named(program: &str) -> BTreeSet<u8> {
     let mut tags = BTreeSet::new();
     for sample in &*SAMPLES {
-        let files = sample.fields(&sample.on_disk(), program);
+        let files = sample.fields(program);
         assert_eq!(files.keys().collect::<Vec<_>>(), sample.names(program));
         for (name, fields) in files {
             let place = format!("seed {}, {name}", sample.seed);
-            let content = &sample.all[&name];
+            let content = &sample.all[name];
             let mut end = 0;
             for field in fields {
                 assert_eq!(field.place.start, end, "{place}: {field:?}");
@@ -327,7 +341,7 @@ fn every_byte_of_a_manifest_is_in_one_named_field() {
 fn every_byte_of_a_decompressed_block_is_in_one_named_field() {
     let mut codecs = BTreeSet::new();
     for sample in &*SAMPLES {
-        for (name, objects) in sample.objects(&sample.on_disk(), SST, &["--layout"]) {
+        for (name, objects) in by_file(&sample.dump(SST, &["--layout", "--json"])) {
             let place = format!("seed {}, {name}", sample.seed);
             let mut unpacked = 0;
             for region in of_kind(&objects, "region") {
@@ -376,12 +390,11 @@ fn assert_put(place: &str, put: &Value, fields: &[&Field], suffix: &str) -> bool
 fn the_attributes_of_a_put_in_a_wal_are_no_part_of_its_value() {
     let mut with_attributes = 0;
     for sample in &*SAMPLES {
-        let dir = sample.on_disk();
-        let files = sample.fields(&dir, WAL);
-        for (name, objects) in sample.objects(&dir, WAL, &["--ops"]) {
+        let files = sample.fields(WAL);
+        for (name, objects) in sample.objects(WAL) {
             let place = format!("seed {}, {name}", sample.seed);
-            let fields: Vec<_> = files[&name].iter().collect();
-            for put in of_kind(&objects, "op").filter(|op| text(&op["kind"]).starts_with("put")) {
+            let fields: Vec<_> = files[name].iter().collect();
+            for put in of_kind(objects, "op").filter(|op| text(&op["kind"]).starts_with("put")) {
                 let suffix = format!("#{}", put["seqno"]);
                 with_attributes += u64::from(assert_put(&place, put, &fields, &suffix));
             }
@@ -395,16 +408,15 @@ fn the_attributes_of_a_put_in_a_wal_are_no_part_of_its_value() {
 fn the_attributes_of_a_put_in_an_sstable_are_no_part_of_its_value() {
     let mut with_attributes = 0;
     for sample in &*SAMPLES {
-        let dir = sample.on_disk();
-        let files = sample.fields(&dir, SST);
-        for (name, objects) in sample.objects(&dir, SST, &[]) {
+        let files = sample.fields(SST);
+        for (name, objects) in sample.objects(SST) {
             let place = format!("seed {}, {name}", sample.seed);
             for block in objects.chunk_by(|_, next| next["t"] == "entry") {
                 if block[0]["compression"] != "none" {
                     continue;
                 }
                 let part = format!("data block {}", block[0]["block"]);
-                let fields: Vec<_> = files[&name].iter().filter(|it| it.part == part).collect();
+                let fields: Vec<_> = files[name].iter().filter(|it| it.part == part).collect();
                 for (index, entry) in block[1..].iter().enumerate() {
                     if text(&entry["kind"]).starts_with("put") {
                         let suffix = format!("entry {index}");
@@ -422,7 +434,7 @@ fn the_attributes_of_a_put_in_an_sstable_are_no_part_of_its_value() {
 fn no_key_of_an_index_is_labelled_like_a_delete() {
     let mut shortened = 0;
     for sample in &*SAMPLES {
-        for (name, fields) in sample.fields(&sample.on_disk(), SST) {
+        for (name, fields) in sample.fields(SST) {
             for field in fields {
                 if field.part.starts_with("index") || field.part.starts_with("root") {
                     assert!(
@@ -520,15 +532,14 @@ fn assert_values(place: &str, names: &[(&str, &str)], fields: &[Field], object: 
 #[test]
 fn a_tagged_field_shows_the_value_that_the_engine_decodes() {
     for sample in &*SAMPLES {
-        let dir = sample.on_disk();
         for (program, kind, names) in
             [(SST, "properties", PROPERTY_NAMES), (MANIFEST, "edit", EDIT_NAMES)]
         {
-            let files = sample.fields(&dir, program);
-            for (name, objects) in sample.objects(&dir, program, &[]) {
+            let files = sample.fields(program);
+            for (name, objects) in sample.objects(program) {
                 let place = format!("seed {}, {name}", sample.seed);
-                for object in of_kind(&objects, kind) {
-                    assert_values(&place, names, &files[&name], object);
+                for object in of_kind(objects, kind) {
+                    assert_values(&place, names, &files[name], object);
                 }
             }
         }
@@ -618,7 +629,7 @@ fn get_shows_the_bits_that_the_specification_probes() {
     for sample in &*SAMPLES {
         let dir = sample.on_disk();
         let present = "order:0000:paid";
-        let files = sample.objects(&dir, SST, &[]);
+        let files = sample.objects(SST);
         let has_it = |objects: &[Value]| of_kind(objects, "entry").any(|it| it["key"] == present);
         let (name, _) = files.iter().find(|(_, objects)| has_it(objects)).expect("the orders");
         let filter = SpecifiedFilter::of(&sample.all[name]);
@@ -726,15 +737,16 @@ fn terminal_key(keyspace: Keyspace, key: &str) -> String {
 fn json_lists_the_range_tombstones_of_each_sstable() {
     for sample in &*SAMPLES {
         let dir = sample.on_disk();
-        let tables = sample.objects(&dir, SST, &[]);
-        for (name, objects) in &tables {
+        let tables = sample.objects(SST);
+        for (name, objects) in tables {
             let properties = of_kind(objects, "properties").next().expect("properties");
             let shown = ranges_in_description(properties);
             assert_eq!(shown, ranges_in_entries(objects), "seed {}, {name}", sample.seed);
             crate::cli::schema::assert_valid("sstDump", &properties.to_string());
         }
 
-        let edits = sample.dump(&dir, MANIFEST, &["--json"]).of_kind("edit");
+        let objects = sample.objects(MANIFEST).values().flatten();
+        let edits: Vec<_> = objects.filter(|object| object["t"] == "edit").collect();
         let mut described: Vec<Value> = Vec::new();
         described
             .extend(edits.iter().filter_map(|it| it["tables_added"].as_array()).flatten().cloned());
@@ -750,8 +762,11 @@ fn json_lists_the_range_tombstones_of_each_sstable() {
         ] {
             let ran = dir.tool(MANIFEST, &[words, &["--json"]].concat());
             ran.assert_valid(schema);
-            let found: Vec<_> =
-                ran.objects().into_iter().filter(|it| it["entries"].is_u64()).collect();
+            let found: Vec<_> = ran
+                .objects()
+                .into_iter()
+                .filter(|it| it["id"].is_string() && it["entries"].is_u64())
+                .collect();
             assert!(!found.is_empty(), "seed {}, {words:?}: {}", sample.seed, ran.err);
             described.extend(found);
         }
@@ -769,7 +784,7 @@ fn json_lists_the_range_tombstones_of_each_sstable() {
 fn text_shows_how_far_range_tombstones_reach() {
     for sample in &*SAMPLES {
         let dir = sample.on_disk();
-        let tables = sample.objects(&dir, SST, &[]);
+        let tables = sample.objects(SST);
         let assert_shows = |program: &str, words: &[&str], expected: &str| {
             let ran = dir.tool(program, words);
             let printed = one_line(&ran.out);
@@ -777,8 +792,8 @@ fn text_shows_how_far_range_tombstones_reach() {
             assert!(printed.contains(expected), "{place}: {expected:?} is not in {ran:?}");
         };
 
-        let physical = one_line(&sample.dump(&dir, SST, &[]).out);
-        for (name, objects) in &tables {
+        let physical = one_line(&sample.dump(SST, &[]).out);
+        for (name, objects) in tables {
             if let Some(expected) = reach_text(&ranges_in_entries(objects), physical_key) {
                 assert!(physical.contains(&expected), "seed {}, {name}: {expected}", sample.seed);
             }

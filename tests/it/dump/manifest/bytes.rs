@@ -36,7 +36,7 @@ fn a_corrupt_edit_is_unverified_and_gives_status_3() {
     let dir = flushed();
     dir.change(NAME, |bytes| bytes[0x60..0x64].copy_from_slice(b"oops"));
 
-    let hex = dir.tool(MANIFEST, &["--hex", PATH]).expect(3).stderr_has("BM0");
+    let hex = dir.tool(MANIFEST, &["--hex", PATH]).expect(3).stderr_has("payload checksum");
     for text in ["unverified bytes", "oops", "reason: 2 (flush)"] {
         assert!(hex.out.contains(text), "{text} is not in {}", hex.out);
     }
