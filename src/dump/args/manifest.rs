@@ -18,7 +18,7 @@ use crate::dump::args::shared::{SelectArgs, StoreOption, parse_offset};
 /// is shown but does not count as corruption.
 ///
 /// Manifests and directories of LevelDB, RocksDB and Pebble are also supported, whatever their
-/// names. The only subcommand that accepts them is lsm, and --hex does not.
+/// names. The only subcommand that accepts them is lsm. --hex works only on BeachDB's manifests.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-manifest", subcommand_precedence_over_arg = true)]
 // Clap's own usage line puts the paths before the command, which is an error.

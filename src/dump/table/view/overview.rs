@@ -10,7 +10,7 @@ use super::{
 };
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style};
 use crate::cli::terminal_table::{
-    KeyRoom, KeyShortener, SstableRow, print_labelled, print_sstables, print_wrapped,
+    KeyRoom, KeyShortener, SstableRow, print_labelled, print_sstables, print_wrapped, wrapping,
 };
 use crate::cli::{CliResult, Output, Status, finding, plural, size};
 use crate::dump::Dump;
@@ -214,8 +214,8 @@ impl Overview {
         let fact = |out: &mut Output, label: &str, text: &str| {
             print_labelled(out, label, LABEL_WIDTH, text)
         };
+        let width = out.view_width().saturating_sub(LABEL_WIDTH + GAP_WIDTH);
         if let Some([first, last]) = &summary.keys {
-            let width = out.view_width().saturating_sub(LABEL_WIDTH + GAP_WIDTH);
             let keys = [first, last].map(|key| printable(key));
             let keys = KeyShortener::default().shorten(&[&keys[0], &keys[1]], KeyRoom::of(width));
             for line in &keys.legend {
@@ -225,7 +225,10 @@ impl Overview {
             fact(out, "last key", &keys.cells[1])?;
         }
         if let Some(reach) = &summary.reach {
-            fact(out, "deletes", reach)?;
+            // `fact` would break a key at a hyphen.
+            for (index, line) in textwrap::wrap(reach, wrapping(width)).iter().enumerate() {
+                fact(out, if index == 0 { "deletes" } else { "" }, line)?;
+            }
         }
 
         let totals = &summary.totals;
