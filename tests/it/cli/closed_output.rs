@@ -70,6 +70,7 @@ const QUICK: &str = "\
 1 5 beach-manifest diff 1 3
 0 5 beach-manifest summarize
 0 5 beach-manifest check
+0 5 beach-manifest at shop/MANIFEST-000002 0
 0 5 beach-manifest html
 1 5 beach-crash list --json
 5 5 beach-crash replay absent.json
