@@ -30,7 +30,7 @@ async function checkPicture() {
     const hello = {t: 'hello', state: {name: 'it', seq: 1, memtable: {entries: 0, bytes: 0, full: 1}, memtables: [{entries: 0, bytes: 0, keys: []}], immutable: 0, logs: [], levels: none.with(0, [one]), jobs, edits: []}};
     const moved = play({t: 'changed', gone: [], levels: none.with(4, [one])}, {t: 'changed', gone: [5], levels: none.with(5, [one])});
     const ranged = play(hello, {t: 'write', key: 'a', to: 'c', value: null, seq: 2, log: 1, at: 0, size: 1}, {t: 'synced', seq: 2, us: 1});
-    const many = Array.from({length: 1000}, (_, i) => ({...table(i + 10), list: undefined, lo: i / 1000, hi: (i + 1) / 1000}));
+    const many = Array.from({length: 1000}, (_, i) => ({...table(i + 10), first: `k${1000 + i}`, last: `k${1000 + i}`, list: undefined, lo: i / 1000, hi: (i + 1) / 1000}));
     const view = {width: 1200, height: 700, zoom: [0, 1], canAsk: true};
     // The end of a flush is reported after the compaction that it has caused.
     const begun = {t: 'compaction_begun', job: 8, inputs: [5, 7], output: 6}, player = new Player();

@@ -172,6 +172,7 @@ impl Animation {
                 "changed",
                 name: events.is_empty().then_some(name),
                 keyspaces: events.is_empty().then_some(&keyspaces),
+                axis: events.is_empty().then(|| axis.samples()),
                 number,
                 ms: time_ms,
                 kind: reason,

@@ -1,7 +1,7 @@
-//! Maps keys to positions between 0 and 1, so that equal widths hold equal amounts of data.
+//! Maps keys to positions between 0 and 1, so that equal widths hold about equal amounts of data.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
@@ -19,6 +19,9 @@ const INDEX_SAMPLES_MIN: u64 = 4;
 /// The most bytes of a sampled key that are sent to the web UI.
 const LABEL_SIZE_MAX: usize = 120;
 
+/// The gaps between the keys of the axis share this fraction of its bytes evenly, in addition to their own bytes.
+const GAPS_DIVISOR: u64 = 10;
+
 /// The key axis.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyAxis {
@@ -31,7 +34,7 @@ pub(crate) struct KeyAxis {
 
 /// A sampled key and its position, from which the web UI labels the axis.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct AxisSample<'a> {
+pub(crate) struct AxisSample<'a> {
     keyspace: Option<String>,
     key: ByteString<'a>,
     p: f64,
@@ -125,7 +128,7 @@ impl KeyAxis {
     }
 
     /// Returns about [`SAMPLES`] of the keys that define the axis, including the first and the last.
-    pub(super) fn samples(&self) -> Vec<AxisSample<'_>> {
+    pub(crate) fn samples(&self) -> Vec<AxisSample<'_>> {
         let step = self.points.len().div_ceil(2 * SAMPLES as usize).max(1);
         let mut samples = Vec::new();
         for (index, (stored, _)) in self.points.iter().enumerate() {
@@ -166,12 +169,22 @@ impl KeyAxis {
     }
 
     /// Builds the axis from keys, each with the number of bytes just before it.
-    fn of_weights(mut points: Vec<(Vec<u8>, u64)>) -> KeyAxis {
-        points.sort_unstable();
+    ///
+    /// Different keys get different positions even without data between them. Otherwise, an SSTable would seem to
+    /// cover a key beyond its range.
+    fn of_weights(weights: Vec<(Vec<u8>, u64)>) -> KeyAxis {
+        let mut by_key = BTreeMap::<_, u64>::new();
+        for (key, bytes) in weights {
+            *by_key.entry(key).or_default() += bytes;
+        }
+        let gaps = by_key.len().saturating_sub(1).max(1) as u64;
+        let gap = (by_key.values().sum::<u64>() / GAPS_DIVISOR / gaps).max(1);
+
+        let mut points = Vec::new();
         let mut total = 0;
-        for (_, bytes) in &mut points {
-            total += *bytes;
-            *bytes = total;
+        for (key, bytes) in by_key {
+            total += bytes + if points.is_empty() { 0 } else { gap };
+            points.push((key, total));
         }
         KeyAxis { points, total }
     }
@@ -232,11 +245,13 @@ mod tests {
 
     #[test]
     fn key_positions_follow_the_distribution_of_data() {
-        let weights = [("a0", 0), ("a8", 300), ("m", 0), ("q", 100)];
+        let weights = [("a0", 0), ("a8", 230), ("m", 0), ("q", 70)];
         let axis = KeyAxis::of_weights(weights.map(|(key, bytes)| (key.into(), bytes)).to_vec());
         let places = ["", "a0", "a4", "a8", "b", "m", "o", "q", "z"]
             .map(|key| axis.position(key.as_bytes()));
-        assert_eq!(places, [0.0, 0.0, 0.375, 0.75, 0.75, 0.75, 0.875, 1.0, 1.0]);
+        // Each of the three gaps has 10 bytes more than its data.
+        let bytes = places.map(|place| (place * 330.0).round() as u64);
+        assert_eq!(bytes, [0, 0, 120, 240, 241, 250, 290, 330, 330]);
         assert_eq!(KeyAxis::default().position(b"a"), 1.0);
         let place = fraction(b"key:0995393", b"key:1499910", b"key:1335454");
         assert!((place - 0.674).abs() < 0.001, "{place}");

@@ -27,8 +27,8 @@ export function placeOf(s, key) {
   return key <= t.first ? t.lo : key >= t.last ? t.hi : t.lo + (t.hi - t.lo) * (b > a ? (x - a) / (b - a) : 0);
 }
 
-/** An existing key near a position. */
-export function keyAt(s, place) {
-  const run = ruler(s), t = run.find((it) => it.hi >= place) ?? run.at(-1);
-  return t && (place > (t.lo + t.hi) / 2 ? t.last : t.first);
+/** The keys whose positions are known without samples, in key order: the ends of the tables, or else those of a memtable's parts. */
+export function endKeys(s) {
+  const all = s.levels.flat(), ends = (all.length ? all : ruler(s)).flatMap((t) => [{key: t.first, p: t.lo}, {key: t.last, p: t.hi}]);
+  return ends.sort((a, b) => a.p - b.p || (a.key < b.key ? -1 : 1));
 }

@@ -113,10 +113,10 @@ function words(p, view) {
     const css = p.keyStyle === 'staggered' ? `transform:translate(${h.x - h.w / 2}px,${2 + i % 2 * 15}px);width:${2 * h.w}px;height:15px;line-height:15px`
       : `transform:translate(${h.x}px,2px);width:${h.w}px;text-align:${h.align ?? 'center'}${isTall ? `;writing-mode:vertical-rl;height:48px;line-height:${h.w}px` : ''}`;
     const element = one(h.id, 'button');
-    put(element, css, `key ${p.hasCells && h.w < 46 && !isTall ? 'tight' : ''} ${h.key === undefined ? 'prefix' : trace?.key === h.key ? 'asked' : ''}`, html`${h.words}`);
+    put(element, css, `key ${p.hasColumns ? h.w < 46 && !isTall ? 'tight' : '' : `tick-${h.align}`} ${h.key === undefined ? 'prefix' : trace?.key === h.key ? 'asked' : ''}`, html`${h.words}`);
     element.what = {ask: h.key, prefix: h.prefix};
     element.tabIndex = -1;
-    element.ariaLabel = element.title = !view.canAsk ? h.words : h.key === undefined ? `list ${prefixName(h.prefix)}` : `get ${p.hasCells ? wholeName(h.key) : h.words}`;
+    element.ariaLabel = element.title = !view.canAsk ? h.words : h.key === undefined ? `list ${prefixName(h.prefix)}` : `get ${p.hasColumns ? wholeName(h.key) : h.words}`;
   }
   if (p.slim) return;
   const side = (id, x, y, content) => put(one(id), `transform:translate(${x}px,${y}px)`, 'side', content);

@@ -1,6 +1,8 @@
-// Labels the key axis with the prefixes of the keys that the server has sampled.
+// Labels the key axis with prefixes, or with single keys.
+//
+// Invariant: a label's tick stands at the position of its key.
 
-import {partsOf, prefixName} from './words.js';
+import {name, partsOf, prefixName} from './words.js';
 
 /** A prefix gets a label only if its keys take at least this many pixels. */
 const LABEL_WIDTH_MIN = 56;
@@ -8,7 +10,8 @@ const LABEL_WIDTH_MIN = 56;
 const KEY_SEPARATOR = /[/:|#]/;
 
 /** @typedef {{key: string, p: number}} Sample A key, or the start of a key, and its place on the axis from 0 to 1. */
-/** @typedef {{id: string, prefix: string, words: string, x: number, w: number, align: string}} AxisLabel */
+/** @typedef {{id: string, key?: string, prefix?: string, words: string, x: number, w: number, align: string}} AxisLabel The tick is on the side `align`. */
+/** @typedef {{left: number, width: number, slim: boolean}} AxisPlan */
 
 /**
  * Returns the start that two keys share, up to its last separator. It includes their keyspace.
@@ -46,13 +49,13 @@ function nextPrefix(key, skipped) {
 }
 
 /**
- * Returns the labels for the part of the axis that is shown.
+ * Returns the labels for the part of the axis that is shown, or null if prefixes do not describe most of it.
  * @param {Sample[]} samples The samples in key order.
  * @param {number[]} zoom The start and the end of the part that is shown.
- * @param {{left: number, width: number, slim: boolean}} plan
- * @returns {AxisLabel[]}
+ * @param {AxisPlan} plan
+ * @returns {AxisLabel[] | null}
  */
-export function prefixLabels(samples, [from, to], {left, width, slim}) {
+export function prefixLabels(samples, [from, to], {left, width}) {
   const shown = samples.filter((_, i) => (samples[i + 1]?.p ?? 1) >= from && (samples[i - 1]?.p ?? 0) <= to);
   const shared = sharedStart(shown[0].key, shown[shown.length - 1].key);
   const xOf = (/** @type {number} */ p) => left + width * Math.max(0, Math.min(1, (p - from) / (to - from)));
@@ -60,23 +63,59 @@ export function prefixLabels(samples, [from, to], {left, width, slim}) {
 
   /** @type {{prefix: string, first: string, last: string, lo: number, hi: number}[]} */
   const runs = [];
-  shown.forEach(({key, p}, i) => {
+  shown.forEach(({key, p}) => {
     const prefix = nextPrefix(key, shared.length), run = runs.at(-1);
-    // A sample ends the data that it stands for.
     if (run?.prefix === prefix) Object.assign(run, {last: key, hi: p});
-    else runs.push({prefix, first: key, last: key, lo: shown[i - 1]?.p ?? 0, hi: p});
+    else runs.push({prefix, first: key, last: key, lo: p, hi: p});
   });
   const wide = runs.filter((run) => run.prefix !== shared && xOf(run.hi) - xOf(run.lo) >= LABEL_WIDTH_MIN);
-  if (wide.reduce((sum, run) => sum + xOf(run.hi) - xOf(run.lo), 0) > width / 2) {
-    return wide.map((run, i) => {
-      const prefix = run.first === run.last ? run.prefix : sharedStart(run.first, run.last);
-      return {id: `axis ${i}`, prefix, words: wordsOf(prefix), x: xOf(run.lo), w: xOf(run.hi) - xOf(run.lo) - 4, align: 'left'};
-    });
+  if (wide.reduce((sum, run) => sum + xOf(run.hi) - xOf(run.lo), 0) <= width / 2) return null;
+  return wide.map((run, i) => {
+    const prefix = sharedStart(run.first, run.last);
+    return {id: `axis ${i}`, prefix, words: wordsOf(prefix), x: xOf(run.lo), w: xOf(run.hi) - xOf(run.lo) - 4, align: 'left'};
+  });
+}
+
+/**
+ * Returns the length of a common prefix that would leave no room for the rest of the keys, or 0 if it is short.
+ * @param {string} a
+ * @param {string} b
+ */
+function alike(a, b) {
+  let same = Math.max(0, [...a].findIndex((c, i) => c !== b[i]));
+  while (same > 0 && (/[\x80-\xbf]/.test(a[same]) || /[\x80-\xbf]/.test(b[same] ?? ''))) same--; // not within a letter
+  return name(a.slice(0, same)).length > 7 ? same - 1 : 0;
+}
+
+/**
+ * Returns labels for the first key, the last key, and a few keys between them.
+ * @param {Sample[]} shown The samples in the part of the axis that is shown, in key order.
+ * @param {number[]} zoom The start and the end of that part.
+ * @param {AxisPlan} plan
+ * @returns {AxisLabel[]}
+ */
+export function keyLabels(shown, [from, to], {left, width, slim}) {
+  if (shown.length === 0) return [];
+  const ticks = shown.map(({key, p}) => ({key, x: width * (p - from) / (to - from)}));
+  const last = ticks[ticks.length - 1], room = width / (slim ? 3 : 5);
+
+  // A label lies to the right of its tick. Only the last one may lie to the left, so it needs room there.
+  const isLastTurned = width - last.x < room, end = isLastTurned ? last.x - room / 2 : last.x;
+  const chosen = [];
+  let free = 0;
+  for (const tick of ticks) {
+    if (tick.x < free || tick.x + room / 2 > end || tick.key === last.key) continue;
+    chosen.push(tick);
+    free = tick.x + room;
   }
 
-  // No prefix stands out, so keys at even distances are shown.
-  const count = slim ? 3 : 5;
-  const keys = Array.from({length: count}, (_, i) => (shown.find((it) => it.p >= from + (to - from) * i / count) ?? shown[shown.length - 1]).key);
-  const labels = keys.map((key, i) => ({id: `axis ${i}`, prefix: key, words: wordsOf(key), x: left + width * i / count, w: width / count - 4, align: 'left'}));
-  return labels.filter((_, i) => keys[i] !== keys[i - 1]);
+  const [a, b] = [(chosen[0] ?? last).key, last.key].map(partsOf);
+  const same = a.keyspace === b.keyspace ? alike(a.bytes, b.bytes) : 0;
+  const lastStart = isLastTurned ? Math.max(last.x - room, ((chosen.at(-1)?.x ?? -last.x) + last.x) / 2) : last.x;
+  return [...chosen, last].map((tick, i) => {
+    const isLast = tick === last, x = isLast ? lastStart : tick.x;
+    const w = isLast ? isLastTurned ? last.x - x : room : Math.min(room, lastStart - x) - 4;
+    const words = same ? `…${name(partsOf(tick.key).bytes.slice(same))}` : name(tick.key);
+    return {id: `axis ${i}`, key: tick.key, words, x: left + x, w, align: isLast && isLastTurned ? 'right' : 'left'};
+  });
 }

@@ -569,13 +569,13 @@ for (const [action, controls] of [['click', 'button, a'], ['submit', 'form'], ['
 
 /** `shift` moves the view to the right, by that part of its width. */
 function zoomBy(factor, middle = (view.zoom[0] + view.zoom[1]) / 2, shift = 0) {
-  if (plan.hasCells) return;
+  if (plan.hasColumns) return;
   const [a, b] = view.zoom, wanted = (b - a) * factor, width = wanted > .95 ? 1 : Math.max(.0005, wanted), from = Math.max(0, Math.min(1 - width, middle - ((middle - a) / (b - a) - shift) * width));
   view.zoom = [from, from + width];
   show();
 }
 $('scene').addEventListener('wheel', (event) => {
-  if (plan.hasCells) return;
+  if (plan.hasColumns) return;
   event.preventDefault();
   const place = ((event.clientX - $('scene').getBoundingClientRect().x) / view.scale - plan.left) / plan.width;
   zoomBy(event.deltaY > 0 ? 1.2 : 1 / 1.2, view.zoom[0] + place * (view.zoom[1] - view.zoom[0]));

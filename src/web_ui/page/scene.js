@@ -1,15 +1,18 @@
 // The layout: across is the key, down is the age. A plan depends only on the state and the window.
 
-import {BOTTOM, keyAt, keysOf} from './axis.js';
-import {prefixLabels} from './labels.js';
+import {BOTTOM, endKeys, keysOf} from './axis.js';
+import {keyLabels, prefixLabels} from './labels.js';
 import {entriesOf, isCorrupt, isDeleted, isExpired, isListed, newest, said, tables, title, versions} from './state.js';
-import {bytes, count, cut, file, html, name, partsOf, percent} from './words.js';
+import {bytes, count, cut, file, html, name, percent} from './words.js';
 
 /** Tables of L0 that are merged together. */
 const RUNS = 4;
 
 /** Narrower columns and tables are not readable. */
 const CELL_MIN = 13, BAR_MIN = 8;
+
+/** A server lists the entries of SSTables up to this size, so that their keys get columns. */
+const LISTED_MAX = 64;
 
 /** The height of the line in which a get says what it found in a row. */
 export const TAG = 17;
@@ -18,14 +21,16 @@ export const TAG = 17;
 export function layout(s, view) {
   // A lesson in a window of medium width has room for the names of the rows beside them.
   const {slim} = view, hasGutter = slim && view.isTight && view.entries > 0 && view.width >= 600, left = hasGutter ? 96 : slim ? 8 : 344, width = Math.max(1, view.width - left - (slim ? 8 : 14));
-  const keys = isListed(s) ? columns(s) : [], hasCells = isListed(s) && keys.length * CELL_MIN <= width;
+  // A manifest has no entries, so the columns of its small trees are those of the SSTables' first and last keys.
+  const isSmall = isListed(s) || !view.hasMemory && tables(s).every((t) => t.entries <= LISTED_MAX && t.first <= t.last);
+  const keys = isSmall ? columns(s) : [], hasColumns = isSmall && keys.length * CELL_MIN <= width, hasCells = hasColumns && isListed(s);
   const cell = Math.min(view.entries ? 120 : 76, width / Math.max(keys.length, 1)), column = new Map(keys.map((key, i) => [key, left + i * cell]));
   const [from, to] = view.zoom;
   const p = {
-    s, slim, hasGutter, left, width, right: left + width, keys, hasCells, cell, items: [], labels: [], paths: [], shelves: [], rows: {}, full: view.entries, hasMemory: view.hasMemory,
+    s, slim, hasGutter, left, width, right: left + width, keys, hasColumns, hasCells, cell, items: [], labels: [], paths: [], shelves: [], rows: {}, full: view.entries, hasMemory: view.hasMemory,
     /** Where a key's column begins, or a place between 0 and 1 lies. */
-    at: (it) => (hasCells ? column.get(it) ?? left : left + (it - from) / (to - from) * width),
-    span: (t) => (hasCells ? [left + cell * keys.filter((key) => key < t.first).length, left + cell * keys.filter((key) => key <= t.last).length] : [p.at(t.lo), p.at(t.hi)]),
+    at: (it) => (hasColumns ? column.get(it) ?? left : left + (it - from) / (to - from) * width),
+    span: (t) => (hasColumns ? [left + cell * keys.filter((key) => key < t.first).length, left + cell * keys.filter((key) => key <= t.last).length] : [p.at(t.lo), p.at(t.hi)]),
     flush: s.jobs.find((j) => j.kind === 'flush'), merge: s.jobs.find((j) => j.kind === 'compaction'),
     newest: newest(s), steps: new Map((s.trace?.steps ?? []).map((step) => [step.number ?? step.where, step])), hit: s.trace?.steps.at(-1),
   };
@@ -37,8 +42,8 @@ export function layout(s, view) {
   return p;
 }
 
-/** The entries at the ends of a corrupt SSTable may be unreadable, but its bar needs their columns. */
-const columns = (s) => [...new Set([...[...versions(s), ...s.lost, ...(s.trace ? [s.trace] : [])].map((v) => v.key), ...tables(s).filter(isCorrupt).flatMap((t) => [t.first, t.last])])].sort();
+/** The entries at the ends of an SSTable may be unknown or unreadable, but its bar needs their columns. */
+const columns = (s) => [...new Set([...[...versions(s), ...s.lost, ...(s.trace ? [s.trace] : [])].map((v) => v.key), ...tables(s).filter((t) => !t.list || isCorrupt(t)).flatMap((t) => [t.first, t.last])])].sort();
 
 // ── Rows: a unit is as high as the window allows ─────────────────────────────────────────────────
 
@@ -54,7 +59,7 @@ function rows(p, {height, isTight}) {
   const tops = Math.max(p.runs, s.levels[0].length + flying), share = hasCells ? 1 : .55, titles = slim && !p.hasGutter ? 17 : 0;
   const longest = Math.min(8, Math.max(0, ...p.keys.map((key) => name(key).length)));
   // Keys that are too wide for their columns alternate between two lines. Only if that is not enough, they are turned sideways.
-  p.keyStyle = !hasCells || p.cell >= longest * 6.4 ? 'plain' : 2 * p.cell >= longest * 6.4 ? 'staggered' : 'sideways';
+  p.keyStyle = !p.hasColumns || p.cell >= longest * 6.4 ? 'plain' : 2 * p.cell >= longest * 6.4 ? 'staggered' : 'sideways';
   p.head = {plain: 26, staggered: 36, sideways: 52}[p.keyStyle];
   p.used = [...used, BOTTOM];
   const fitting = (height - p.head - (slim ? 77 + 5 * titles : 122) - used.length * (5 + titles)) / ((p.hasMemory ? 4.5 : 2.1) + tops * share + used.length * 1.25);
@@ -145,10 +150,20 @@ function memory(p) {
 
 const edge = (p) => (p.u < 31 ? 2 : 4);
 
-function bar(p, t, level, y, height) {
-  const [a, b] = p.span(t), isOut = p.s.trace && p.steps.get(t.n)?.block == null, isInput = p.merge?.inputs.includes(t.n) && p.hasCells;
+/** The span of an SSTable. A narrow one grows until it is visible, but at most halfway to its neighbours. */
+function visibleSpan(p, t, before, after) {
+  const [a, b] = p.span(t), lacking = BAR_MIN - (b - a);
+  if (lacking <= 0 || a < p.left || b > p.right) return [a, b];
+  const min = before ? Math.max(p.left, (p.span(before)[1] + a) / 2) : p.left, max = after ? Math.min(p.right, (b + p.span(after)[0]) / 2) : p.right;
+  const from = Math.max(min, Math.min(a - lacking / 2, max - BAR_MIN));
+  return [from, Math.min(max, from + BAR_MIN)];
+}
+
+/** `before` and `after` are its neighbours in a sorted run. */
+function bar(p, t, level, y, height, before, after) {
+  const [a, b] = visibleSpan(p, t, before, after), isOut = p.s.trace && p.steps.get(t.n)?.block == null, isInput = p.merge?.inputs.includes(t.n) && p.hasCells;
   if (b < p.left || a > p.right) return;
-  const x = Math.max(a, p.left), w = Math.min(b, p.right) - x, tall = p.hasCells || !level ? height : Math.max(3, height * t.thick);
+  const x = Math.max(a, p.left), w = Math.min(b, p.right) - x, tall = p.hasColumns || !level ? height : Math.max(3, height * t.thick);
   p.items.push({
     id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `SSTable ${p.hasCells ? title(t) : `${t.n}, ${bytes(t.size)}`}, in L${level}, ${name(t.first)} … ${name(t.last)}${isCorrupt(t) ? ', corrupt' : ''}`, isFlushed: !level,
     kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input', isCorrupt(t) && 'corrupt'].filter(Boolean).join(' '), content: p.hasCells ? p.s.trace ? undefined : caption(p, t) : w > 44 && tall > 13 ? html`${w > 90 && 'SSTable '}${t.n}` : undefined,
@@ -185,9 +200,9 @@ function disk(p) {
   }
   s.levels[0].forEach((t, i) => bar(p, t, 0, top + (i + flying) * step, step - 5));
   for (const level of p.used) {
-    const h = u * (level === BOTTOM && !p.hasCells ? 2 : 1) - 3, seen = p.hasCells ? s.levels[level] : s.levels[level].filter((t) => p.at(t.hi) >= p.left && p.at(t.lo) <= p.right);
-    if (!p.hasCells && seen.length > p.width / BAR_MIN) profile(p, level, seen, h);
-    else for (const t of seen) bar(p, t, level, p.rows[level], h);
+    const h = u * (level === BOTTOM && !p.hasCells ? 2 : 1) - 3, seen = p.hasColumns ? s.levels[level] : s.levels[level].filter((t) => p.at(t.hi) >= p.left && p.at(t.lo) <= p.right);
+    if (!p.hasColumns && seen.length > p.width / BAR_MIN) profile(p, level, seen, h);
+    else seen.forEach((t, i) => bar(p, t, level, p.rows[level], h, seen[i - 1], seen[i + 1]));
   }
 }
 
@@ -242,21 +257,13 @@ function logs(p) {
 
 // ── Heads ────────────────────────────────────────────────────────────────────────────────────────
 
-/** The length of a common prefix that would leave no room for the rest of the keys; 0 if it is short. */
-function alike(a, b) {
-  let same = Math.max(0, [...a].findIndex((c, i) => c !== b[i]));
-  while (same > 0 && (/[\x80-\xbf]/.test(a[same]) || /[\x80-\xbf]/.test(b[same] ?? ''))) same--; // not within a letter
-  return name(a.slice(0, same)).length > 7 ? same - 1 : 0;
-}
-
 /** What stands above the picture: keys, or where some of them are. */
 export function heads(p, zoom) {
-  if (p.hasCells) return p.keys.map((key, i) => ({id: `key ${key}`, key, words: name(key), x: p.left + i * p.cell, w: p.cell}));
-  if (p.s.samples.length > 2) return prefixLabels(p.s.samples, zoom, p);
-  const marks = p.slim ? 3 : 5, width = Math.min(150, p.width / marks - 8);
-  const keys = Array.from({length: marks}, (_, i) => keyAt(p.s, zoom[0] + (zoom[1] - zoom[0]) * i / (marks - 1))), [first, last] = [keys[0] ?? '', keys.at(-1) ?? ''].map(partsOf);
-  const same = first.keyspace === last.keyspace ? alike(first.bytes, last.bytes) : 0;
-  return keys.map((key, i) => {
-    return key === undefined || key === keys[i - 1] ? null : {id: `axis ${i}`, key, words: same ? `…${name(partsOf(key).bytes.slice(same))}` : name(key), x: p.left + (p.width - width) * i / (marks - 1), w: width, align: !i ? 'left' : i === marks - 1 ? 'right' : 'center'};
-  }).filter(Boolean);
+  if (p.hasColumns) return p.keys.map((key, i) => ({id: `key ${key}`, key, words: name(key), x: p.left + i * p.cell, w: p.cell}));
+  const {samples} = p.s, shown = (some) => some.filter((it) => it.p >= zoom[0] && it.p <= zoom[1]);
+  const prefixes = samples.length > 2 && prefixLabels(samples, zoom, p);
+  if (prefixes) return prefixes;
+  if (shown(samples).length <= 2) return keyLabels(shown(endKeys(p.s)), zoom, p);
+  // A sample may be only the start of a key.
+  return keyLabels(shown(samples), zoom, p).map(({key, ...label}) => ({...label, prefix: key}));
 }

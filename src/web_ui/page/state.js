@@ -105,6 +105,8 @@ export function apply(s, e) {
 /** The name for each keyspace number in an event's list. */
 const namesIn = (list = []) => Object.fromEntries(list.map((it) => [it.keyspace, it.name]));
 
+const samplesIn = (axis = []) => axis.map((it) => ({key: keyIn(it), p: it.p}));
+
 /** What a merge has done when it begins. */
 const BEGUN = {kept: [], older: 0, tombstones: 0};
 
@@ -126,7 +128,7 @@ const changes = {
     const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? (made.length ? `flush to SSTable ${made.join(' ')}` : 'flush') : mergeText(gone, made)}));
     return {
       // Each new beginning may be that of another store, whose files and jobs have the same numbers.
-      ...blank(), epoch: s.epoch + 1, isManual: h.auto_compact === false, name: h.name, nowMs: h.now_ms, keyspaces: namesIn(h.keyspaces), samples: (h.axis ?? []).map((it) => ({key: keyIn(it), p: it.p})), seq: h.seq, logs, levels: h.levels.with(0, h.levels[0].toSorted(newestFirst)), jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
+      ...blank(), epoch: s.epoch + 1, isManual: h.auto_compact === false, name: h.name, nowMs: h.now_ms, keyspaces: namesIn(h.keyspaces), samples: samplesIn(h.axis), seq: h.seq, logs, levels: h.levels.with(0, h.levels[0].toSorted(newestFirst)), jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
       slowest: isSame ? s.slowest : null, mem, waiting: waiting.reverse(),
       say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? EMPTY : isSame && !s.isSilent ? s.say : GROUND,
     };
@@ -221,10 +223,10 @@ const changes = {
     const change = isMove ? `moves ${count(added, 'SSTable')} to ${into}`
       : [removed && `removes ${count(removed, 'SSTable')}`, added && `adds ${count(added, 'SSTable')} to ${into}`].filter(Boolean).join(' and ');
     const when = e.ms ? `${new Date(e.ms).toISOString().replace('T', ' ').slice(0, 19)}: ` : '';
-    // Only the first edit that is shown has the store's name and the names of its keyspaces.
+    // Only the first edit that is shown has the store's name, the names of its keyspaces and the axis.
     const sentence = e.name === undefined ? `edit ${e.number} (${e.kind}) ${change}` : `the oldest known tree with SSTables, after edit ${e.number}`;
     return {
-      name: e.name ?? s.name, keyspaces: e.keyspaces ? namesIn(e.keyspaces) : s.keyspaces,
+      name: e.name ?? s.name, keyspaces: e.keyspaces ? namesIn(e.keyspaces) : s.keyspaces, samples: e.axis ? samplesIn(e.axis) : s.samples,
       levels: e.levels.reduce((levels, made, output) => exchanged(levels, {gone: [], tables: made, output}), exchanged(s.levels, {gone: e.gone, tables: []})),
       edits: edit(s, {number: e.number, job: e.job, text: `${e.kind}, +${added} −${removed}`}), say: `${when}${sentence}${e.note ? `; ${e.note}` : ''}.`,
     };
