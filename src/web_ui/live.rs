@@ -27,6 +27,7 @@ cfg_select! {
         mod keyspaces;
         mod new_tables;
         pub(crate) mod practice;
+        mod write_rate;
 
         pub(crate) use bytes::ShownFiles;
         pub use feed::EventFeed;

@@ -12,6 +12,7 @@ use super::entries::{CorruptPart, EntryFields, Listing, key_fields, value_previe
 use super::feed::{EventFeed, FeedItem, WRITES_SHOWN};
 use super::keyspaces::ReportedKeyspaces;
 use super::new_tables::ListedTable;
+use super::write_rate::WriteRate;
 use crate::format::batch::Op;
 use crate::format::filename;
 use crate::format::table::TableMeta;
@@ -62,9 +63,7 @@ pub(crate) struct ObserverState {
     blocks_read: u64,
     /// The number of finished jobs at the last tick.
     jobs_done: u64,
-    /// Whether the last tick reported writes. If so, one more tick is sent to show that they have
-    /// stopped.
-    was_writing: bool,
+    write_rate: WriteRate,
 }
 
 /// An SSTable, with its entries if there are only a few.
@@ -314,25 +313,21 @@ impl ObserverState {
     pub(crate) fn tick(&mut self, db: &Db, feed: &EventFeed, now_us: u64) -> Result<Vec<Vec<u8>>> {
         let stats = db.stats();
         let writes = stats.writes.saturating_sub(self.writes);
-        let passed_s = now_us.saturating_sub(self.ticked_us) as f64 / 1e6;
+        let passed_us = now_us.saturating_sub(self.ticked_us);
         let is_first = std::mem::replace(&mut self.ticked_us, now_us) == 0;
         self.writes = stats.writes;
         feed.ticked(if is_first { 0 } else { writes });
+        let earlier_rate = self.write_rate.per_second();
+        if !is_first {
+            self.write_rate.add(writes, passed_us);
+        }
+        let rate = self.write_rate.per_second();
 
         let blocks = stats.reads.cache_hits + stats.reads.cache_misses;
         let jobs_done = stats.flushes + stats.compactions + stats.moves;
         let has_changed = blocks != self.blocks_read || jobs_done != self.jobs_done;
         self.blocks_read = blocks;
         self.jobs_done = jobs_done;
-        let was_writing = std::mem::replace(&mut self.was_writing, writes > 0 && !is_first);
-        if writes == 0 && !was_writing && !has_changed && !is_first {
-            // A burst of writes has ended. If some of them were not shown, resend the full state,
-            // provided that the memtable is small.
-            if self.is_behind && stats.memtable_entries <= LISTED_MAX {
-                return Ok(vec![self.hello(db, feed)?]);
-            }
-            return Ok(Vec::new());
-        }
 
         // `untold` is whether any write since the last tick was not shown individually.
         let skipped_writes = feed.skipped_writes();
@@ -342,13 +337,21 @@ impl ObserverState {
         let untold = has_skipped || was_large;
         self.is_behind |= untold;
 
+        let is_quiet = writes == 0 && !untold && !has_changed && !is_first;
+        // A burst of writes has ended. If some of them were not shown, resend the full state,
+        // provided that the memtable is small.
+        let catches_up = is_quiet && self.is_behind && stats.memtable_entries <= LISTED_MAX;
+        if is_quiet && !catches_up && rate == earlier_rate {
+            return Ok(Vec::new());
+        }
+
         let fullest = stats.levels.iter().skip(1).map(|it| it.bytes).max().unwrap_or(0);
         let has_no_axis =
             self.axis.total == 0 && stats.levels.iter().any(|it| it.entries > LISTED_MAX);
         let is_stale =
             has_no_axis || fullest > self.axis.total.saturating_mul(2).max(LISTED_SIZE_MAX);
         let mut lines = Vec::new();
-        if is_stale {
+        if is_stale || catches_up {
             lines.push(self.hello(db, feed)?);
         }
         if untold {
@@ -364,7 +367,7 @@ impl ObserverState {
             mem: stats.memtable_bytes,
             imm: stats.immutable_memtables,
             memtables: memtables(db),
-            writes: if is_first { 0.0 } else { (writes as f64 / passed_s).round() },
+            writes: rate,
             p50: sync_ms.map(|(p50, _)| p50),
             p99: sync_ms.map(|(_, p99)| p99),
             wa: stats.write_amplification(),
@@ -483,4 +486,45 @@ fn metas(db: &Db, listed: &[ListedTable], numbers: &[FileNumber]) -> Vec<TableMe
     let known = listed.iter().map(|it| it.meta.clone()).chain(live);
     let mut known: BTreeMap<_, _> = known.map(|table| (table.number, table)).collect();
     numbers.iter().filter_map(|number| known.remove(number)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::Options;
+    use crate::vfs::sim::SimVfs;
+
+    /// Ticks four times a second, and returns what the gauge shows after each tick.
+    fn gauge_readings(writes_per_tick: impl Iterator<Item = u64>) -> Result<Vec<f64>> {
+        let db = Options::new().vfs(Arc::new(SimVfs::new())).open("shop")?;
+        let feed = EventFeed::default();
+        let mut observer = ObserverState::default();
+        observer.tick(&db, &feed, 1)?;
+
+        let mut shown = 0.0;
+        let mut readings = Vec::new();
+        for (tick, writes) in (1..).zip(writes_per_tick) {
+            for _ in 0..writes {
+                db.put("tide", "low")?;
+            }
+            for line in observer.tick(&db, &feed, 1 + tick * 250_000)? {
+                let event: serde_json::Value = serde_json::from_slice(&line).expect("JSON");
+                shown = event["writes"].as_f64().expect("a rate");
+            }
+            readings.push(shown);
+        }
+        Ok(readings)
+    }
+
+    #[test]
+    fn the_gauge_shows_a_low_rate_steadily_and_returns_to_zero() -> Result<()> {
+        for (second, rate) in [([1, 0, 0, 0], 1.0), ([2, 3, 2, 3], 10.0)] {
+            let readings = gauge_readings(second.repeat(6).into_iter().chain([0; 8]))?;
+            assert_eq!(readings[7..24], [rate; 17]);
+            assert_eq!(readings.last(), Some(&0.0));
+        }
+        Ok(())
+    }
 }

@@ -8,7 +8,7 @@ const ms = (n) => (n < 10 ? n.toFixed(2) : n.toFixed(0));
 
 /** Title, what it means, the figure of a tick, and how it is written. */
 export const GAUGES = {
-  writes: ['writes/s', 'How many writes are acknowledged per second.', (t) => t.writes, (t) => digits(t.writes)],
+  writes: ['writes/s', 'How many writes are acknowledged per second, on average over the last two seconds.', (t) => t.writes, (t) => digits(t.writes)],
   sync: ['fsync p50 / p99', 'How long an fsync of the WAL takes: the median and the 99th percentile. An fsync forces data to disk, so that it survives a power cut. Every durable write waits for an fsync.', (t) => t.p99, (t) => `${ms(t.p50)} / ${ms(t.p99)} ms`],
   write: ['write amp.', 'Write amplification: how many bytes have been written to SSTables for each byte of keys and values, since the store was created: first by a flush, then again by each compaction. Compression makes it smaller, even less than 1.', (t) => t.wa, (t) => t.wa.toFixed(2)],
   read: ['read amp.', 'Read amplification: how many sorted runs a get may have to check. Bloom filters rule out most of them without reading them.', (t) => t.ra, (t) => t.ra],
