@@ -19,8 +19,8 @@ const PREVIEW_SIZE = 80;
  * @property {string[]} ends The last key of each earlier page.
  */
 
-/** @typedef {{words: string, isValue: boolean}} Preview The start of a value, or the reason why there is none. */
-/** @typedef {KeyQuery & {keys: string[], previews: Preview[], hasMore: boolean}} KeyPage */
+/** @typedef {{words: string, isValue: boolean, expiresMs?: number | null}} Preview The start of a value, or the reason why there is none. */
+/** @typedef {KeyQuery & {keys: string[], previews: Preview[], hasMore: boolean, expiresMs: number, failure?: string}} KeyPage `expiresMs` is the earliest expiry time. */
 
 /** Lets the user choose a keyspace, or name a new keyspace that the next put creates. */
 export class KeyspaceSelector {
@@ -69,8 +69,8 @@ export class KeyspaceSelector {
 async function preview(key) {
   try {
     const value = await store.value(key, PREVIEW_SIZE);
-    if (!value) return {words: 'absent by now', isValue: false};
-    return {words: escape(value.bytes) + (value.isWhole ? '' : '…'), isValue: true};
+    if (!value) return {words: 'absent by now', isValue: false, expiresMs: 0};
+    return {words: escape(value.bytes) + (value.isWhole ? '' : '…'), isValue: true, expiresMs: value.expiresMs};
   } catch {
     return {words: 'cannot be read here', isValue: false};
   }
@@ -87,7 +87,8 @@ export async function readKeys({keyspace, prefix, ends}) {
   const entries = await store.list(keyspace, prefix, ends.at(-1), PAGE_KEYS + 1);
   const keys = entries.slice(0, PAGE_KEYS).map((it) => keyIn(it));
   const previews = await Promise.all(keys.map((key) => preview(inKeyspace(keyspace, key))));
-  return {keyspace, prefix, ends, keys, previews, hasMore: entries.length > PAGE_KEYS};
+  const expiresMs = Math.min(...previews.map((it) => it.expiresMs ?? Infinity));
+  return {keyspace, prefix, ends, keys, previews, hasMore: entries.length > PAGE_KEYS, expiresMs};
 }
 
 /**
@@ -104,7 +105,10 @@ export function turned({keyspace, prefix, ends, keys}, direction) {
  * Returns the panel for a page of keys.
  * @param {KeyPage} page
  */
-export function keysPage({keyspace, prefix, ends, keys, previews, hasMore}) {
+export function keysPage({keyspace, prefix, ends, keys, previews, hasMore, failure}) {
+  const heading = html`<h2>Keys in ${escape(ofText(keyspace))}</h2>`;
+  if (failure) return html`${heading}<p class="plain">The keys cannot be read: ${failure}.</p>`;
+
   const before = ends.length * PAGE_KEYS, matching = prefix && ` that begin with "${name(prefix)}"`;
   const range = `${(before + 1).toLocaleString('en')} to ${(before + keys.length).toLocaleString('en')}`;
   const plain = keys.length ? `These are numbers ${range} of the keys${matching}. Click a key to watch its get, or a value to open it.` : `This keyspace has no ${before ? 'more ' : ''}keys${matching}.`;
@@ -116,7 +120,7 @@ export function keysPage({keyspace, prefix, ends, keys, previews, hasMore}) {
     // An attribute cannot hold every byte, so the key is percent-encoded.
     return html`<div><button data-get="${encodeURIComponent(whole)}" title="${wholeName(key)}">${words}</button><a href="${linkTo(whole)}">${value}</a></div>`;
   });
-  return html`<h2>Keys in ${escape(ofText(keyspace))}</h2><p class="plain">${plain}</p>
+  return html`${heading}<p class="plain">${plain}</p>
     <p>${before > 0 && html`<button data-turn="previous">Previous</button> `}${hasMore && html`<button data-turn="next">Next</button>`}</p>
     ${shared && html`<p class="dim shared">… stands for ${wholeName(shared)}</p>`}<div class="rows" id="keys">${rows}</div>`;
 }

@@ -179,6 +179,7 @@ requestAnimationFrame(function frame(now) { // hidden pages get no frames, so th
   const played = player.pass(Math.min(60, passed));
   if (isPractice) practise(passed);
   if (!isFilm) followClock();
+  followStore(now);
   if (played.length) redraw(played);
   if (!isFilm && !player.isFrozen && hasEnded() && !turn?.isLost && now > retry) connect();
 });
@@ -223,25 +224,33 @@ const turn = isFilm || DISK ? null : new StreamTurn(() => {
   fallSilent(CROWDED);
 }, connect);
 
-/** The store's last sequence number when the value panel last followed it. */
-let followedSeq = null;
+/** Counts the changes of the store. A panel that has read the store notes the count before its read, as its `version`. */
+let version = 0, heardSeq = null;
 
-/** Reads the value in the open panel again, because a write may have changed it. */
-async function followValue() {
+/** A panel reads the store again at most this often. */
+const FOLLOW_MS = 1000;
+let followAt = 0;
+
+/** Keeps the open value or list of keys current. It is outdated after a write, and when one of its keys expires. */
+async function followStore(now) {
   const shown = chosen;
-  if (!shown || !('value' in shown)) return;
-  const request = shown.request = {}, result = await readValue(shown.key);
-  if (chosen !== shown || shown.request !== request) return;
-  Object.assign(shown, {failure: undefined}, result);
+  if (shown?.version === undefined || now < followAt) return;
+  const hasExpired = ((shown.keys ?? shown.value)?.expiresMs ?? Infinity) <= Date.now() + clockOffset;
+  if (shown.version !== version || hasExpired) {
+    followAt = Infinity;
+    Object.assign(shown, await (shown.keys ? readList(shown.keys).catch((error) => ({version, keys: {...shown.keys, failure: error.message}})) : readValue(shown.key)));
+  }
+  followAt = performance.now() + FOLLOW_MS;
+  // A TTL counts down even if nothing was read.
   refresh();
 }
 
 function hear(event) {
   silence = null;
   if (event.t === 'hello') clockOffset = event.state.now_ms - Date.now();
-  if (event.t === 'hello' || event.t === 'tick' && event.seq !== followedSeq) {
-    followedSeq = event.seq;
-    followValue();
+  if (event.t === 'hello' || event.t === 'tick' && event.seq !== heardSeq) {
+    heardSeq = event.seq;
+    version++;
   }
   const isTaken = player.take(event);
   if (!isHeld()) return isTaken;
@@ -276,7 +285,8 @@ function get(key) {
 /** The key whose value was asked for last. An earlier answer that arrives late is not shown. */
 let wantedKey = null;
 
-const readValue = (key) => store.value(key).then((value) => ({value}), (error) => ({value: null, failure: error.message}));
+const readValue = async (key) => ({version, ...await store.value(key).then((value) => ({value, failure: undefined}), (error) => ({value: null, failure: error.message}))});
+const readList = async (query) => ({version, keys: await readKeys(query)});
 
 /** `origin` is the list of keys to which the browser's Back button returns. */
 const showValue = (key, origin = null) => act(async () => {
@@ -294,7 +304,7 @@ function followLink() {
   else if (chosen && 'value' in chosen) choose(chosen.origin ?? null);
 }
 
-const listKeys = (query) => act(async () => choose({keys: await readKeys(query)}));
+const listKeys = (query) => act(async () => choose(await readList(query)));
 
 function listPrefix(prefix) {
   const parts = partsOf(prefix);
@@ -327,7 +337,6 @@ async function write(key, value) {
   // Only a practice store writes a tombstone for an absent key. If this get fails, the delete reports its own outcome.
   const isAbsent = value === null && !isPractice && await store.get(key, false).then((it) => bytesIn(it, 'value') === null, () => false);
   await (value === null ? store.remove(key) : store.put(key, value));
-  followValue();
   if (isAbsent) notify(`${name(key)} is absent, so the server wrote no tombstone for it.`);
   // The picture of a large store does not show each write.
   else if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${value === null ? `delete ${name(key)}` : `put ${name(key)}=${cut(escape(value), 30)}`}.`});
