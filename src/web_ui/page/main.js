@@ -38,8 +38,9 @@ let chosen = null, opener = null, plan = null;
 /** The open lesson. It takes the place of the player, which gets no events meanwhile. */
 let lesson = null;
 
-/** An error, or another answer to the user. It takes the place of the captions until the user acts again. */
+/** An error, or another answer to the user. It hides the captions until the user acts again, or until it could be read and a newer caption waits. */
 let notice = null;
+const NOTICE_MS = 6000;
 
 /** A page that another page embeds must not scroll that page, take its focus or add to its history. */
 const isEmbedded = window.top !== window;
@@ -73,7 +74,8 @@ function show(motion = 0) {
   keyspace.show((isFilm ? s : player.state).keyspaces);
   $('held').hidden = !isHeld();
   plan = draw(s, view, motion);
-  const caption = lesson?.step.caption ?? notice ?? s.say;
+  if (notice && s.say !== notice.hides) notice.isOutdated = true;
+  const caption = lesson?.step.caption ?? notice?.words ?? s.say;
   if ($('say').textContent !== caption) $('say').textContent = caption;
   $('store').textContent = `${recorded ? 'a recording of ' : ''}${view.entries ? 'a practice store' : s.name}`;
   fill($('holds'), summary(s, view));
@@ -90,7 +92,7 @@ function show(motion = 0) {
 }
 
 function notify(words) {
-  notice = words;
+  notice = words === null ? null : {words, hides: player.current.say, untilMs: Date.now() + NOTICE_MS, isOutdated: false};
   show();
 }
 
@@ -180,6 +182,7 @@ requestAnimationFrame(function frame(now) { // hidden pages get no frames, so th
   if (isPractice) practise(passed);
   if (!isFilm) followClock();
   followStore(now);
+  if (notice?.isOutdated && Date.now() > notice.untilMs) notify(null);
   if (played.length) redraw(played);
   if (!isFilm && !player.isFrozen && hasEnded() && !turn?.isLost && now > retry) connect();
 });
