@@ -161,7 +161,7 @@ function redraw(played) {
   show(played.some((e) => e.t === 'hello') ? 0 : player.speed);
   if (view.slim && !chosen && !isBusy && played.some((e) => e.asked)) [...$('scene').querySelectorAll('.tag')].at(-1)?.scrollIntoView({block: 'nearest'});
   if (played.some((e) => e.t === 'synced')) answer(plan, player.current.seq, player.speed);
-  if (isFilm || !trace?.holds || !played.some((e) => e.holds)) return;
+  if (isFilm || !trace?.holds || !played.some((e) => e.holds || e.t === 'hello')) return;
   // A page that connects again must not wait with its outdated picture.
   if (player.current.isSilent) return;
   player.isFrozen = true;
@@ -334,6 +334,7 @@ function ask(what) {
 
 /** Puts a value, or with null deletes the key. */
 async function write(key, value) {
+  const {isSilent} = player.state;
   isBusy = false;
   ownKeys.add(key);
   player.expect((event) => event.t === 'write' && partsOf(event.key).bytes === partsOf(key).bytes);
@@ -341,8 +342,8 @@ async function write(key, value) {
   const isAbsent = value === null && !isPractice && await store.get(key, false).then((it) => bytesIn(it, 'value') === null, () => false);
   await (value === null ? store.remove(key) : store.put(key, value));
   if (isAbsent) notify(`${name(key)} is absent, so the server wrote no tombstone for it.`);
-  // The picture of a large store does not show each write.
-  else if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${value === null ? `delete ${name(key)}` : `put ${name(key)}=${cut(escape(value), 30)}`}.`});
+  // The picture of a large store does not show each write, and a page without events misses it.
+  else if (isSilent || !isListed(player.state)) player.take({t: 'note', say: `Done: ${value === null ? `delete ${name(key)}` : `put ${name(key)}=${cut(escape(value), 30)}`}.`});
 }
 
 // ── The practice store ───────────────────────────────────────────────────────────────────────────

@@ -13,7 +13,7 @@ const RUSH = 'Writes come too fast to be shown one by one, so they are only coun
 
 export const blank = () => ({
   seq: 0, mem: memtable([]), waiting: [], logs: [], levels: Array.from({length: BOTTOM + 1}, () => []), jobs: [], edits: [], calls: [], ticks: [], keyspaces: {}, samples: [],
-  trace: null, slowest: null, lost: [], down: false, replaying: null, name: '', nowMs: 0, say: '', isSilent: false, epoch: 0,
+  trace: null, slowest: null, lost: [], down: false, replaying: null, name: '', nowMs: 0, say: '', isSilent: false, silence: null, epoch: 0,
 });
 
 /** `list` is null if there are too many entries to list them; `entries` and a few `keys` stand for it then. */
@@ -118,7 +118,8 @@ const edit = (s, one) => [one, ...s.edits].slice(0, EDITS_KEPT);
 const changes = {
   hello(s, {state: h, missed}) {
     const logs = h.logs.map(({n, list}) => ({n, frames: list?.map((v) => ({...v, log: n, synced: true})) ?? null}));
-    const isSame = s.name === h.name;
+    // A request can be answered before the events resume.
+    const isSame = s.name === h.name, isAnswered = isSame && s.isSilent && s.say !== s.silence;
     const listOf = (some) => (some.every((log) => log.frames) ? some.flatMap((log) => log.frames) : null);
     // The newest logs are those of the newest memtables; the oldest memtable has all that are left.
     const [mem, ...waiting] = h.memtables.map((m, i, all) => {
@@ -129,22 +130,25 @@ const changes = {
     return {
       // Each new beginning may be that of another store, whose files and jobs have the same numbers.
       ...blank(), epoch: s.epoch + 1, isManual: h.auto_compact === false, name: h.name, nowMs: h.now_ms, keyspaces: namesIn(h.keyspaces), samples: samplesIn(h.axis), seq: h.seq, logs, levels: h.levels.with(0, h.levels[0].toSorted(newestFirst)), jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
-      slowest: isSame ? s.slowest : null, mem, waiting: waiting.reverse(),
-      say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? EMPTY : isSame && !s.isSilent ? s.say : GROUND,
+      slowest: isSame ? s.slowest : null, trace: isAnswered ? s.trace : null, mem, waiting: waiting.reverse(),
+      say: isAnswered ? s.say : missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? EMPTY : isSame && !s.isSilent ? s.say : GROUND,
     };
   },
 
   write(s, e) {
     const v = {key: e.key, to: e.to, value: e.value, expiresMs: e.expiresMs, seq: e.seq, wait: true}, last = s.logs.at(-1);
     const log = last && {...last, frames: last.frames && [...last.frames, {...v, wait: false, at: e.at, size: e.size, log: e.log, synced: false}]};
+    const stored = {seq: e.seq, mem: {...s.mem, list: s.mem.list && [...s.mem.list, v]}, logs: log ? [...s.logs.slice(0, -1), log] : s.logs};
+    // No client has asked for a write of the store's own metadata.
+    if (isInternal(v.key)) return stored;
     return {
-      seq: e.seq, trace: null, mem: {...s.mem, list: s.mem.list && [...s.mem.list, v]}, logs: log ? [...s.logs.slice(0, -1), log] : s.logs, calls: isInternal(v.key) ? s.calls : call(s, {seq: e.seq, text: said(v), waits: true}),
+      ...stored, trace: null, calls: call(s, {seq: e.seq, text: said(v), waits: true}),
       say: isDeleted(v) ? `A delete is a write too: a tombstone for ${v.to ? 'a range from ' : ''}${name(v.key)} goes to the end of the WAL and into memory.` : `${name(v.key)}=${short(v.value)} goes to the end of the WAL, and into the memtable.`,
     };
   },
 
   synced(s, e) {
-    const isDone = (v) => v.seq <= e.seq, done = (s.mem.list ?? []).filter((v) => v.wait && isDone(v));
+    const isDone = (v) => v.seq <= e.seq, done = (s.mem.list ?? []).filter((v) => v.wait && isDone(v) && !isInternal(v.key));
     const calm = (m) => ({...m, list: m.list?.map((v) => (v.wait && isDone(v) ? {...v, wait: false} : v)) ?? null});
     return {
       mem: calm(s.mem), waiting: s.waiting.map(calm), logs: s.logs.map((log) => ({...log, frames: log.frames?.map((f) => (isDone(f) ? {...f, synced: true} : f)) ?? null})),
@@ -200,7 +204,7 @@ const changes = {
     const stays = e.kept?.some(isDeleted) ? 'the tombstone is copied, because it must hide what lies below' : 'the newest version is copied';
     return {
       jobs: s.jobs.map((j) => (j === job ? next : j)),
-      say: !e.kept ? s.say : e.kept.length ? `${name(e.key)}: ${stays}${gone && `, and ${gone} ${older > 1 ? 'are' : 'is'} left out`}.` : !tombstones ? `${name(e.key)}: no read returns this key any more, so it is left out.` : `${name(e.key)}: deleted, and nothing older lies below. So ${gone} ${older ? 'are' : 'is'} left out.`,
+      say: !e.kept ? s.say : e.kept.length ? `${name(e.key)}: ${stays}${gone && `, and ${gone} ${older > 1 ? 'are' : 'is'} left out`}.` : !tombstones ? `${name(e.key)}: no read returns this key any more, so it is left out.` : `${name(e.key)}: deleted, and no SSTable outside this compaction has an older version. So ${gone} ${older ? 'are' : 'is'} left out.`,
     };
   },
 
@@ -281,7 +285,10 @@ const changes = {
   },
 
   failed: (s, e) => ({say: `A background job failed: ${e.error}`, jobs: []}),
-  silent: (s, e) => ({isSilent: true, say: `${e.why[0].toUpperCase()}${e.why.slice(1)}.`, trace: null}),
+  silent(s, e) {
+    const silence = `${e.why[0].toUpperCase()}${e.why.slice(1)}.`;
+    return {isSilent: true, silence, say: silence, trace: null};
+  },
 };
 
 /** The order of L0. File numbers do not show the age, because a compaction within L0 gives old data a new number. */
