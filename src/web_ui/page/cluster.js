@@ -140,7 +140,9 @@ function drawStrip(strip, s, i, columns) {
     const kind = `entry ${KINDS[reach]}`, place = `translateX(${at * COLUMN}px)`;
     let entry = entries.get(w.index);
     if (!entry) {
-      entries.set(w.index, entry = strip.appendChild(Object.assign(document.createElement('span'), {textContent: w.text})));
+      entries.set(w.index, entry = strip.appendChild(document.createElement('span')));
+      const [key, value] = w.text.split('=');
+      fill(entry, html`<span>${key}=<wbr>${value}</span>`);
       const from = s.node === w.leader ? [-120, 0] : [0, (w.leader - 1 - i) * strip.parentElement.offsetHeight];
       if (!calm.matches && heard.length) entry.animate([{transform: `translate(${at * COLUMN + from[0]}px,${from[1]}px)`}, {transform: place}], {duration: 380, easing: 'ease-out'});
     }

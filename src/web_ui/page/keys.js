@@ -3,7 +3,7 @@
 import {escape, ofText} from './escape.js';
 import {longSharedStart} from './labels.js';
 import {store} from './store.js';
-import {linkTo} from './values.js';
+import {keyHeading, linkTo} from './values.js';
 import {fill, html, inKeyspace, keyIn, name, prefixName, wholeName} from './words.js';
 
 /** The number of keys on a page of the list. */
@@ -122,5 +122,5 @@ export function keysPage({keyspace, prefix, ends, keys, previews, hasMore, failu
   });
   return html`${heading}<p class="plain">${plain}</p>
     <p>${before > 0 && html`<button data-turn="previous">Previous</button> `}${hasMore && html`<button data-turn="next">Next</button>`}</p>
-    ${shared && html`<p class="dim shared">… stands for ${wholeName(shared)}</p>`}<div class="rows" id="keys">${rows}</div>`;
+    ${shared && html`<p class="dim shared">… stands for ${keyHeading(shared)}</p>`}<div class="rows" id="keys">${rows}</div>`;
 }

@@ -18,7 +18,7 @@ import {again, demoStore, store} from './store.js';
 import {CROWDED, StreamTurn} from './tabs.js';
 import {showTimeline} from './timeline.js';
 import {linkTo, linkedKey, valuePage} from './values.js';
-import {bytesIn, cut, download, fill, html, inKeyspace, isInternal, keyspaceName, name, partsOf, time, useNames} from './words.js';
+import {bytesIn, cut, download, fill, html, inKeyspace, isInternal, keyspaceName, name, partsOf, prefixName, time, useNames} from './words.js';
 
 const $ = (id) => document.getElementById(id);
 
@@ -98,8 +98,10 @@ function notify(words) {
 
 /** A get that has found something leads to the whole value. */
 function callLine(call, index) {
-  const words = html`<span>${call.text}</span>${call.result && html`<span class="result">${call.result}</span>`}<span>${call.waits ? 'fsync …' : call.answer}</span>`;
-  return html`<li>${call.found !== undefined && view.canAsk ? html`<button type="button" data-call="${index}">${words}</button>` : words}</li>`;
+  const {keyspace, bytes} = partsOf(call.key ?? ''), whole = call.key === undefined ? '' : name(call.key);
+  const key = whole && html`${keyspace !== null && html`<span class="keyspace">${prefixName(call.key.slice(0, call.key.length - bytes.length))}</span>`}<span class="name"><bdi dir="ltr">${keyspace === null ? whole : name(bytes)}</bdi></span>`;
+  const words = html`<span>${call.text}</span>${key}${call.result && html`<span class="result">${call.result}</span>`}<span class="answer">${call.waits ? 'fsync …' : call.answer}</span>`;
+  return html`<li title="${call.text}${whole}${call.result}">${call.found !== undefined && view.canAsk ? html`<button type="button" data-call="${index}">${words}</button>` : words}</li>`;
 }
 
 function refresh() {
@@ -619,10 +621,13 @@ for (const kind of DISK ? ['dragover', 'drop'] : []) {
     if (kind === 'drop') notify('To look into your own files, go to Examine, at the top, and drop them there.');
   });
 }
-addEventListener('resize', () => {
+function resize() {
   measure();
   show();
-});
+}
+addEventListener('resize', resize);
+// A long summary takes a second line from the picture.
+new ResizeObserver(resize).observe($('about'));
 
 measure();
 show();

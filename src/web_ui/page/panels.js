@@ -5,6 +5,7 @@ import {gaugePage} from './gauges.js';
 import {longSharedStart} from './labels.js';
 import {explainRead} from './reads.js';
 import {contents, entriesOf, readEntry, isDeleted, said, tables} from './state.js';
+import {keyHeading, wholeKey} from './values.js';
 import {bytes, count, file, html, name, percent, prefixName, wholeName} from './words.js';
 
 const facts = (list) => html`<dl>${list.filter(Boolean).map(([what, it]) => html`<dt>${what}</dt><dd>${it}</dd>`)}</dl>`;
@@ -21,7 +22,7 @@ function list(entries) {
   const shared = longSharedStart(shown.map((v) => v.key).sort());
   const words = (v) => (shared ? entry(v, `…${prefixName(v.key.slice(shared.length))}`) : entry(v));
   const rows = shown.map((v) => html`<button data-key="${encodeURIComponent(v.key)}" title="${wholeName(v.key)}"><span>${words(v)}</span><span>${v.value ?? ''}</span></button>`);
-  return html`${shared && html`<p class="dim shared">… stands for ${wholeName(shared)}</p>`}<div class="rows">${rows}</div>${leftOut(entries, 'entry', 'entries')}`;
+  return html`${shared && html`<p class="dim shared">… stands for ${keyHeading(shared)}</p>`}<div class="rows">${rows}</div>${leftOut(entries, 'entry', 'entries')}`;
 }
 
 const NUMBERING = `The levels are always numbered L0 to L${BOTTOM}. The oldest data lies in L${BOTTOM}, and the levels above it are used from the bottom up as the store grows. A store therefore never has to move all its data to make room for another level.`;
@@ -76,7 +77,7 @@ const PAGES = {
   },
   key(s, key) {
     const {sentence, versions} = explainRead(s, key);
-    return [wholeName(key), sentence, html`<h3>All versions, newest first</h3>${versions.map((v) => html`<p class="version"><span>${entry(v)} ${v.value ?? ''}</span><span>${v.fate}</span><small>${v.where}</small></p>`)}`];
+    return [keyHeading(key), sentence, html`<h3>All versions, newest first</h3>${versions.map((v) => html`<p class="version"><span>${entry(v)} ${v.value ?? ''}</span><span>${v.fate}</span><small>${v.where}</small></p>`)}`, wholeKey(key)];
   },
   level(s, level) {
     const sum = (field) => s.levels[level].reduce((n, t) => n + t[field], 0);

@@ -142,7 +142,7 @@ const changes = {
     // No client has asked for a write of the store's own metadata.
     if (isInternal(v.key)) return stored;
     return {
-      ...stored, trace: null, calls: call(s, {seq: e.seq, text: said(v), waits: true}),
+      ...stored, trace: null, calls: call(s, {seq: e.seq, text: v.to ? 'delete from ' : isDeleted(v) ? 'delete ' : 'put ', key: v.key, result: !isDeleted(v) && `=${short(v.value)}`, waits: true}),
       say: isDeleted(v) ? `A delete is a write too: a tombstone for ${v.to ? 'a range from ' : ''}${name(v.key)} goes to the end of the WAL and into memory.` : `${name(v.key)}=${short(v.value)} goes to the end of the WAL, and into the memtable.`,
     };
   },
@@ -251,7 +251,7 @@ const changes = {
     const us = time(e.us), isRangeDeleted = !!e.deleted_by || last?.kind === 'del_range';
     const answer = isFound ? `is ${found}` : e.expired ? 'has expired' : isRangeDeleted ? 'is absent: a range delete hides it' : isThere ? 'is absent: the newest version is a tombstone' : 'is absent';
     return {
-      trace: {...e, isFound, isRangeDeleted, found, p: e.p ?? placeOf(s, e.key)}, calls: call(s, {text: `get ${name(e.key)}`, result: ` → ${found ?? 'absent'}`, answer: us, found: isFound ? e.key : undefined}),
+      trace: {...e, isFound, isRangeDeleted, found, p: e.p ?? placeOf(s, e.key)}, calls: call(s, {text: 'get ', key: e.key, result: ` → ${found ?? 'absent'}`, answer: us, found: isFound ? e.key : undefined}),
       say: e.us > 1000 && !isListed(s) ? `${name(e.key)} ${answer}. This get took ${us}${cause(e)}.` : `${name(e.key)} ${answer}. The get ${passed ? `ruled out ${count(passed, 'SSTable')} and ` : ''}read ${count(read.length, 'block')}${isListed(s) ? '' : `, in ${us}`}.`,
     };
   },

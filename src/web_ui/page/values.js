@@ -1,7 +1,7 @@
 // The panel for a key's value, and the address that opens it.
 
 import {escape, toText} from './escape.js';
-import {bytes, count, html, inKeyspace, keyspaceName, partsOf, percentEncoded, wholeName} from './words.js';
+import {bytes, count, cut, html, inKeyspace, keyspaceName, partsOf, percentEncoded, wholeName} from './words.js';
 
 /**
  * @typedef {object} ShownValue
@@ -10,6 +10,21 @@ import {bytes, count, html, inKeyspace, keyspaceName, partsOf, percentEncoded, w
  * @property {number | null} size The size in bytes, if it is known.
  * @property {number | null} expiresMs The expiry time, if the key has a TTL.
  */
+
+/** A longer key would push the rest of a panel out of view. */
+const HEADING_LENGTH_MAX = 100;
+
+/**
+ * Returns a key for the top of a panel.
+ * @param {string} key
+ */
+export const keyHeading = (key) => cut(wholeName(key), HEADING_LENGTH_MAX);
+
+/**
+ * Returns the whole key for the end of a panel, if its heading is shortened.
+ * @param {string} key
+ */
+export const wholeKey = (key) => keyHeading(key) !== wholeName(key) && html`<h3>The whole key</h3><p class="shared">${wholeName(key)}</p>`;
 
 /**
  * Returns the fragment of the address that shows a key's value.
@@ -72,9 +87,9 @@ function ttlText(expiresMs) {
  * @param {{key: string, value: ShownValue | null, failure?: string}} shown The value is null if the key is absent or the read failed.
  */
 export function valuePage({key, value, failure}) {
-  const heading = html`<h2>${wholeName(key)}</h2>`;
-  if (failure) return html`${heading}<p class="plain">The value cannot be read: ${failure}.</p>`;
-  if (!value) return html`${heading}<p class="plain">This key is absent.</p>`;
+  const heading = html`<h2>${keyHeading(key)}</h2>`;
+  if (failure) return html`${heading}<p class="plain">The value cannot be read: ${failure}.</p>${wholeKey(key)}`;
+  if (!value) return html`${heading}<p class="plain">This key is absent.</p>${wholeKey(key)}`;
 
   const {isWhole, size, expiresMs} = value;
   const exact = size !== null && size >= 1024 && ` (${count(size, 'byte')})`;
@@ -84,5 +99,5 @@ export function valuePage({key, value, failure}) {
   const indented = isWhole ? indentedJson(text) : text;
   const json = indented !== text && !text.includes('\ufffd') && html`<h3>As indented JSON</h3><p class="value">${indented}</p><h3>As stored</h3>`;
   return html`${heading}<dl>${size !== null && html`<dt>size</dt><dd>${bytes(size)}${exact}</dd>`}<dt>TTL</dt><dd>${ttlText(expiresMs)}</dd></dl>
-    ${json}<p class="value">${lines}${!isWhole && ' …'}</p><p><a href="${linkTo(key)}">Link to this key</a></p>`;
+    ${json}<p class="value">${lines}${!isWhole && ' …'}</p><p><a href="${linkTo(key)}">Link to this key</a></p>${wholeKey(key)}`;
 }
