@@ -51,6 +51,8 @@ pub(crate) const POLICY: &str = "default-src 'none'; script-src 'self'; style-sr
 pub(crate) enum PageMode {
     /// Get keys.
     Watch,
+    /// Get keys, because the user's role allows no more.
+    Reader,
     /// Put and delete keys as well.
     Write,
     /// Get, put and delete keys, and kill the store. The store exists only for practice, and its
@@ -65,6 +67,9 @@ pub(crate) enum PageMode {
 pub(crate) fn front(mode: PageMode) -> String {
     let mode = match mode {
         PageMode::Watch => return PAGE.to_owned(),
+        PageMode::Reader => {
+            return PAGE.replacen("without <code>--page write</code>", "for this user", 1);
+        }
         PageMode::Cluster => return CLUSTER.to_owned(),
         PageMode::Write => "data-mode=\"write\"".to_owned(),
         PageMode::Practice(entries) => format!("data-mode=\"practice\" data-entries=\"{entries}\""),

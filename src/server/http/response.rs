@@ -83,11 +83,16 @@ impl HttpError {
         if let Some(methods) = allowed {
             response.headers_mut().insert(ALLOW, methods);
         }
-        if status == StatusCode::UNAUTHORIZED {
-            let how = HeaderValue::from_static("Basic realm=\"BeachDB\"");
-            response.headers_mut().insert(WWW_AUTHENTICATE, how);
-        }
+        ask_for_login(&mut response);
         response
+    }
+}
+
+/// Adds the header that makes a browser ask for a password, if the response has the status 401.
+pub(super) fn ask_for_login(response: &mut HttpResponse) {
+    if response.status() == StatusCode::UNAUTHORIZED {
+        let how = HeaderValue::from_static("Basic realm=\"BeachDB\"");
+        response.headers_mut().insert(WWW_AUTHENTICATE, how);
     }
 }
 

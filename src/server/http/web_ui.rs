@@ -2,12 +2,17 @@
 //! shows the contents of a file.
 
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderValue};
+use hyper::header::{
+    ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderMap, HeaderValue,
+};
 use hyper::{Request, StatusCode};
 use tokio::task::block_in_place;
 
-use super::response::{HttpError, HttpResponse, text};
-use super::{HttpClient, RespValue, find, keyspace_in, query_of};
+use super::response::{HttpError, HttpResponse, ask_for_login, text};
+use super::{HttpClient, RespValue, credentials, find, keyspace_in, query_of};
+use crate::server::Role;
+use crate::server::clients::auth::DEFAULT_USER;
+use crate::server::state::ServerState;
 use crate::web_ui::live::ShownFiles;
 use crate::web_ui::page::{self, PageMode};
 
@@ -32,6 +37,10 @@ const FRONT: &str = "BeachDB
 const FORBIDDEN: &str =
     "The web UI shows the whole store, so it needs a user who may read all keys.\n";
 
+/// The reply at `/` for a browser without a valid login.
+const UNAUTHORIZED: &str =
+    "The web UI needs a valid user name and password. Reload the page to log in.\n";
+
 impl HttpClient<'_> {
     /// `/`: the web UI for browsers, and a short text for other clients.
     pub(super) async fn index(
@@ -44,14 +53,11 @@ impl HttpClient<'_> {
         }
         // Authenticate here: a browser prompts for a password on this request, but not on later
         // ones.
-        match self.check_may_observe(request).await {
-            Err(HttpError::Command(why)) if why.starts_with("NOPERM") => {
-                return Ok(text(StatusCode::FORBIDDEN, "text/plain; charset=utf-8", FORBIDDEN));
-            }
-            result => result?,
+        if let Err(error) = self.check_may_observe(request).await {
+            return Ok(refusal_for_browser(error));
         }
-        let writes = self.state.server.with(|server| server.page_writes).unwrap_or(false);
-        let mode = if writes { PageMode::Write } else { PageMode::Watch };
+        let mode = self.state.server.with(|server| page_mode(server, request.headers()));
+        let mode = mode.unwrap_or(PageMode::Watch);
         let mut page = text(StatusCode::OK, "text/html; charset=utf-8", page::front(mode));
         let policy = HeaderValue::from_static(page::POLICY);
         page.headers_mut().insert(CONTENT_SECURITY_POLICY, policy);
@@ -92,6 +98,35 @@ impl HttpClient<'_> {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// Returns what the page offers to the user of a request that has just been authenticated.
+fn page_mode(server: &ServerState, headers: &HeaderMap) -> PageMode {
+    let login = headers.get(AUTHORIZATION).and_then(|header| credentials(header).ok());
+    let user = match login.as_deref() {
+        Some([_, password]) => server.users.authenticate_cached(DEFAULT_USER, password),
+        Some([_, name, password]) => {
+            server.users.authenticate_cached(&String::from_utf8_lossy(name), password)
+        }
+        _ => None,
+    };
+    if user.is_some_and(|user| user.role == Role::Read) {
+        return PageMode::Reader;
+    }
+    if server.page_writes { PageMode::Write } else { PageMode::Watch }
+}
+
+/// Returns an error as a sentence, because a browser shows the reply at `/` as it is.
+fn refusal_for_browser(error: HttpError) -> HttpResponse {
+    let (status, what) = error.into_parts();
+    let sentence = match status {
+        StatusCode::UNAUTHORIZED => UNAUTHORIZED.to_owned(),
+        StatusCode::FORBIDDEN => FORBIDDEN.to_owned(),
+        _ => format!("The web UI cannot start: {what}\n"),
+    };
+    let mut response = text(status, "text/plain; charset=utf-8", sentence);
+    ask_for_login(&mut response);
+    response
 }
 
 /// Returns a static file of the web UI.

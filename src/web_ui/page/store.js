@@ -16,7 +16,7 @@ let asked = 0;
 export const again = (trace) => ({...trace, asked: true, holds: true, id: ++asked});
 
 const objectsIn = async (answer) => (await answer.text()).trim().split('\n').map((line) => JSON.parse(line));
-const reasonIn = async (answer) => (answer.status === 401 ? REFUSALS[401] : (await answer.json().catch(() => ({}))).error?.replace(/\.$/, '')) ?? `the server answered ${answer.status}`;
+const reasonIn = async (answer) => (answer.status === 401 ? REFUSALS[401] : (await answer.json().catch(() => ({}))).error?.replace(/^NOPERM .*/, 'your user has no permission for this').replace(/\.$/, '')) ?? `the server answered ${answer.status}`;
 
 class Store {
   #reading = new AbortController();
