@@ -1,9 +1,9 @@
 //! A record of the writes that the store has acknowledged. It is kept outside the store, so that it
 //! survives a kill.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use percent_encoding::percent_decode_str;
 use serde::Serialize;
 
 use super::{InitialContent, seed_data};
@@ -15,11 +15,26 @@ pub(crate) type LedgerWrite = (String, Option<Vec<u8>>);
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     acked: u64,
-    /// The last value of each key, by the address that [`read_address`] returns.
-    last: BTreeMap<String, Option<Vec<u8>>>,
-    /// The keys whose last value has a TTL, so that their absence is no loss.
-    expiring: BTreeSet<String>,
+    /// The last write of each key.
+    last: BTreeMap<LedgerKey, LedgerWrite>,
     unsure: Vec<LedgerWrite>,
+}
+
+/// The key of a request, however its address spells it.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LedgerKey {
+    keyspace: Vec<u8>,
+    path: Vec<u8>,
+}
+
+impl LedgerKey {
+    fn of(address: &str) -> LedgerKey {
+        let keyspace = parameter(address, "in").unwrap_or("default").replace('+', " ");
+        LedgerKey {
+            keyspace: percent_decode_str(&keyspace).collect(),
+            path: percent_decode_str(path_of(address)).collect(),
+        }
+    }
 }
 
 /// The result of comparing the ledger with the store after a kill.
@@ -46,13 +61,8 @@ impl Ledger {
 
     /// Records an acknowledged write.
     pub(crate) fn acknowledge(&mut self, (address, value): LedgerWrite) {
-        let key = read_address(&address);
         self.acked += 1;
-        self.expiring.remove(&key);
-        if parameter(&address, "ttl").is_some() {
-            self.expiring.insert(key.clone());
-        }
-        self.last.insert(key, value);
+        self.last.insert(LedgerKey::of(&address), (address, value));
     }
 
     /// Records a write whose outcome is unknown, because the store was killed before it replied.
@@ -62,8 +72,7 @@ impl Ledger {
 
     /// Returns the address from which each key is read.
     pub(crate) fn keys(&self) -> Vec<String> {
-        let unsure = self.unsure.iter().map(|(address, _)| read_address(address));
-        self.last.keys().cloned().chain(unsure).collect()
+        self.last.values().chain(&self.unsure).map(|(address, _)| read_address(address)).collect()
     }
 
     /// Compares the ledger with `found`, the store's current values for the same keys. If a write
@@ -71,16 +80,18 @@ impl Ledger {
     pub(crate) fn compare(&mut self, found: &BTreeMap<String, Option<Vec<u8>>>) -> Verdict {
         let mut verdict = Verdict { acked: self.acked, there: self.acked, more: 0 };
         for (address, value) in std::mem::take(&mut self.unsure) {
-            let key = read_address(&address);
-            if found.get(&key) == Some(&value) && self.last.get(&key) != Some(&value) {
+            let last = self.last.get(&LedgerKey::of(&address)).map(|(_, value)| value);
+            if found.get(&read_address(&address)) == Some(&value) && last != Some(&value) {
                 verdict.more += 1;
                 self.acknowledge((address, value));
             }
         }
 
-        for (key, value) in &self.last {
-            let has_expired = self.expiring.contains(key) && found.get(key) == Some(&None);
-            if found.get(key) != Some(value) && !has_expired {
+        for (address, value) in self.last.values() {
+            let found = found.get(&read_address(address));
+            // The absence of a key with a TTL is no loss.
+            let has_expired = parameter(address, "ttl").is_some() && found == Some(&None);
+            if found != Some(value) && !has_expired {
                 verdict.there -= 1;
             }
         }
@@ -93,16 +104,18 @@ pub(crate) fn parameter<'a>(address: &'a str, name: &str) -> Option<&'a str> {
     address.split_once('?')?.1.split('&').find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Returns the one address that stands for the key of a request, however the request spells it.
+fn path_of(address: &str) -> &str {
+    address.split_once('?').map_or(address, |(path, _)| path)
+}
+
+/// Returns the address that reads the key of a write. It keeps the write's spelling, because another
+/// spelling could be too long for a URL.
 fn read_address(address: &str) -> String {
-    let respelt = |text: &str| {
-        let bytes: Vec<u8> = percent_decode_str(text).collect();
-        percent_encode(&bytes, NON_ALPHANUMERIC).to_string()
-    };
-    let path = address.split('?').next().unwrap_or_default();
-    let key = respelt(path.strip_prefix("/v1/keys/").unwrap_or(path));
-    let keyspace = respelt(&parameter(address, "in").unwrap_or("default").replace('+', " "));
-    format!("/v1/keys/{key}?in={keyspace}")
+    let path = path_of(address);
+    match parameter(address, "in") {
+        Some(keyspace) => format!("{path}?in={keyspace}"),
+        None => path.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -124,5 +137,14 @@ mod tests {
         assert_eq!(ledger.compare(&found), Verdict { acked: 4, there: 4, more: 1 });
         found.insert(read_address("a"), Some(Vec::from("1")));
         assert_eq!(ledger.compare(&found), Verdict { acked: 5, there: 4, more: 0 });
+    }
+
+    #[test]
+    fn a_key_is_read_once_and_as_its_last_write_spelt_it() {
+        let mut ledger = Ledger::default();
+        for address in ["/v1/keys/%2D%21?in=my%20shop", "/v1/keys/-!?ttl=1h&in=my+shop"] {
+            ledger.acknowledge((address.to_owned(), None));
+        }
+        assert_eq!(ledger.keys(), ["/v1/keys/-!?in=my+shop"]);
     }
 }
