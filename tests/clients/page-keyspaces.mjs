@@ -1,7 +1,7 @@
 // Visits that use named keyspaces.
 
 import assert from 'node:assert/strict';
-import {address, check, click, page, says, showAll, text, type, until} from './page-browser.mjs';
+import {address, check, click, page, says, show, showAll, text, type, until} from './page-browser.mjs';
 
 const HOSTILE = '<img src=x onerror=alert(1)> & "Ā"';
 
@@ -39,6 +39,8 @@ export async function keyspaces() {
   // The picture stays on the get and says so, while the gauges follow new writes.
   await until('a notice', () => document.getElementById('held').checkVisibility());
   await showAll('held');
+  const isCut = (e) => e.scrollWidth > e.clientWidth;
+  assert.deepEqual([await text('#calls .name'), await page.$eval('#calls .name', isCut)], ['user:0043', false]);
   assert.equal(await text('[data-gauge=writes] b'), '0.0');
   await page.evaluate(() => {
     const gauge = document.querySelector('[data-gauge=writes] b');
@@ -49,6 +51,10 @@ export async function keyspaces() {
   assert(await page.$('.tag.yes'), 'the steps of the get are still shown');
   await click('#resume');
   await until('a live picture', () => document.getElementById('held').hidden && !document.querySelector('.tag.yes'));
+
+  await until('the write', () => document.getElementById('holds').textContent.includes('in memory'));
+  assert.equal(await page.$eval('#holds', isCut), false);
+  await show('summary');
 
   await type('user:01', '');
   await click('#list');

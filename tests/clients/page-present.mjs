@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import {execFileSync} from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
-import {address, click, open, page, says, text, until, wait} from './page-browser.mjs';
+import {address, click, home, open, page, says, text, until, wait} from './page-browser.mjs';
 import {stored, write} from './page-bytes.mjs';
 import {place} from './page-lessons.mjs';
 
@@ -100,4 +100,16 @@ export async function endedCluster() {
   assert.equal(await text('#say'), 'The demo has ended.');
   assert.doesNotMatch(await text('main'), /are answered|in contact with (both|the|follower)/);
   assert.equal(await page.$('#rows button:enabled'), null);
+
+  // The counter keeps its distance from the edges of its cell, even after a day.
+  const margins = await page.$eval('.strip .entry', (entry) => {
+    const digits = document.evaluate('(.//text())[last()]', entry).iterateNext();
+    digits.data = digits.data.replace(/\d+/, '138513000');
+    const range = new Range();
+    range.selectNodeContents(entry);
+    const [inner, outer] = [range, entry].map((it) => it.getBoundingClientRect());
+    return [inner.left - outer.left, outer.right - inner.right, inner.top - outer.top, outer.bottom - inner.bottom];
+  });
+  assert(Math.min(...margins) >= 2, `${margins}`);
+  await page.screenshot({path: path.join(home, 'counter.png')});
 }

@@ -81,11 +81,18 @@ export async function present() {
   await page.goBack();
   await panelHas('Keys in default');
 
+  // The error would give way to a newer caption after some seconds, so the page's clock stands still.
+  await page.evaluate(() => {
+    const nowMs = Date.now();
+    window.realNow = Date.now;
+    Date.now = () => nowMs;
+  });
   await send('#get', 'c:\\users');
   await says('^That did not work');
   assert.equal(beach('put', 'later', '1').status, 0);
   await until('the later write', () => document.querySelector('#scene button.v:not(.wait)[aria-label*=later]'));
   assert.match(await text('#say'), /^That did not work/);
+  await page.evaluate(() => { Date.now = window.realNow; });
 
   const tabs = [];
   for (let count = 0; count < 8; count++) {
@@ -98,6 +105,8 @@ export async function present() {
   await send('#get', 'later');
   await says('^later is 1');
   await until('a connected page', () => !document.getElementById('holds').textContent.includes('Not connected'));
+  await until('a paused picture', () => !document.getElementById('held').hidden);
+  assert.match(await text('#say'), /^later is 1/);
   await Promise.all(tabs.map((tab) => tab.close()));
 }
 

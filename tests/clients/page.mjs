@@ -14,6 +14,7 @@ import {learner} from './page-learner.mjs';
 import {lessonVisits} from './page-lessons.mjs';
 import {edits} from './page-manifest.mjs';
 import {mixture} from './page-mixture.mjs';
+import {blocks, following, noticesAndLongKeys, reader} from './page-panels.mjs';
 import {endedCluster, lessonWords, refusals, restarts} from './page-present.mjs';
 import {expiry, reads} from './page-reads.mjs';
 import {lessonModel, practiceTruth, present} from './page-truth.mjs';
@@ -73,6 +74,10 @@ const visits = {
   lessonModel,
   practiceTruth,
   present,
+  blocks,
+  following,
+  noticesAndLongKeys,
+  reader,
   ...lessonVisits,
   ...siteVisits,
 
@@ -241,7 +246,7 @@ const visits = {
 
 try {
   await page.setViewport({width: 1280, height: 800});
-  if (what !== 'facts' && what !== 'book' && what !== 'refusals' && what !== 'lessonWords' && what !== 'embedded' && what !== 'writeProfile' && !(what in siteVisits) && !(what in lessonVisits)) await open(address);
+  if (what !== 'facts' && what !== 'book' && what !== 'refusals' && what !== 'reader' && what !== 'following' && what !== 'noticesAndLongKeys' && what !== 'lessonWords' && what !== 'embedded' && what !== 'writeProfile' && !(what in siteVisits) && !(what in lessonVisits)) await open(address);
   await visits[what]();
   if (complaints.length) throw new Error(complaints.join('\n'));
   console.log(JSON.stringify(report));

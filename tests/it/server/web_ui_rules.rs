@@ -8,14 +8,25 @@ use std::path::Path;
 use beachdb::{Attributes, Db, Durability, WriteBatch};
 use serde_json::Value;
 
-use super::http::http_call_port;
+use super::http::{HttpResponse, http_call, http_call_port};
 use super::web_ui::{WebUiProcess, visit, visit_practice_store};
 use super::{ServerProcess, served};
 use crate::support::noise;
 use crate::support::process::Command;
+use crate::support::skips::{Need, probe};
 
 fn address_of(server: &ServerProcess) -> String {
     format!("http://127.0.0.1:{}/", server.http.expect("HTTP"))
+}
+
+#[test]
+fn the_captions_panels_and_labels_pass_their_tests_without_a_browser() {
+    if !probe(Need::NodeClients, Command::toolchain("node").arg("--version")) {
+        return;
+    }
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/page-logic.mjs");
+    let output = Command::toolchain("node").args(["--test", tests]).output().expect("it runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
 #[test]
@@ -103,6 +114,51 @@ fn the_entries_of_a_corrupt_sstable_are_not_called_complete() {
     assert!(body.contains(r#""complete":false"#), "{body}");
 }
 
+/// Tiny entries give a block the most fields. The WAL's record has more fields than a response may have.
+#[test]
+fn a_block_is_shown_whole_and_a_larger_record_is_not_called_complete() {
+    let home = tempfile::tempdir().expect("a directory");
+    let dir = home.path().join("shop");
+    let db = Db::open(&dir).expect("open");
+    let mut batch = WriteBatch::new();
+    for number in 0..20_000 {
+        batch.put(format!("{number:06}"), "1");
+    }
+    db.write(batch, Durability::Buffered).expect("written");
+    db.flush().expect("flushed");
+    db.close().expect("closed");
+    let server = ServerProcess::start(&dir, &["--http", "127.0.0.1:0"]);
+    visit("blocks", &address_of(&server), home.path());
+
+    let get =
+        |head: String| http_call_port(server.http.expect("HTTP"), &head, "").expect("a response");
+    let newest = |extension: &str| {
+        let names =
+            fs::read_dir(&dir).expect("the store").map(|it| it.expect("a file").file_name());
+        let names = names.map(|name| name.to_string_lossy().into_owned());
+        names.filter(|name| name.ends_with(extension)).max().expect("a file")
+    };
+    let block = get(format!("GET /v1/files/{}?part=0", newest(".sst"))).body;
+    assert!(block.ends_with("\"complete\":true}\n"), "{:?}", block.lines().last());
+
+    let pairs = (0..6000).flat_map(|number| [format!("key{number}"), "value".to_owned()]);
+    let words: Vec<_> = ["MSET".to_owned()].into_iter().chain(pairs).collect();
+    server.connect().call(&words.iter().map(String::as_str).collect::<Vec<_>>());
+    let record = get(format!("GET /v1/files/{}?at=10000", newest(".wal"))).body;
+    assert_eq!(record.lines().last(), Some(r#"{"t":"summary","regions":5000,"complete":false}"#));
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn an_open_list_and_an_open_value_follow_writes_and_expiries() {
+    visit_practice_store("following");
+}
+
+#[test]
+fn the_captions_return_after_a_notice_and_a_long_key_hides_nothing() {
+    visit_practice_store("noticesAndLongKeys");
+}
+
 #[test]
 fn no_navigation_reload_or_second_tab_changes_a_learners_keys() {
     visit_practice_store("learner");
@@ -135,19 +191,46 @@ fn a_value_follows_the_store_an_error_stays_and_nine_tabs_work() {
     visit("present", &address_of(&server), home.path());
 }
 
+/// Starts a server whose page may write, and whose only user is `ann`, with the password `secret`.
+fn serve_to_ann(home: &Path, role: &str) -> ServerProcess {
+    let users = home.join("users.txt");
+    let password = home.join("password");
+    fs::write(&password, "secret").expect("written");
+    let mut user = Command::new("beach");
+    user.arg("user").arg(&users).args(["ann", "--role", role, "--password-file"]).arg(&password);
+    assert!(user.output().expect("it runs").status.success());
+
+    let users = users.to_str().expect("a path");
+    let options = ["--http", "127.0.0.1:0", "--page", "write", "--users", users];
+    ServerProcess::start(&home.join("shop"), &options)
+}
+
+/// Requests the front page as a browser does.
+fn front_page(server: &ServerProcess, login: &str) -> HttpResponse {
+    http_call(server, &format!("GET /\nAccept: text/html\nAuthorization: Bearer {login}"), "")
+}
+
 #[test]
 fn the_web_ui_tells_a_refusal_from_a_lost_connection() {
     let home = tempfile::tempdir().expect("a directory");
-    let users = home.path().join("users.txt");
-    let password = home.path().join("password");
-    fs::write(&password, "secret").expect("written");
-    let mut user = Command::new("beach");
-    user.arg("user").arg(&users).args(["ann", "--password-file"]).arg(&password);
-    assert!(user.output().expect("it runs").status.success());
-
-    let options = ["--http", "127.0.0.1:0", "--users", users.to_str().expect("a path")];
-    let server = ServerProcess::start(&home.path().join("shop"), &options);
+    let server = serve_to_ann(home.path(), "write");
+    assert!(
+        front_page(&server, "ann:secret").body.contains("<html lang=\"en\" data-mode=\"write\"")
+    );
     visit("refusals", &address_of(&server), home.path());
+}
+
+#[test]
+fn a_reader_is_offered_no_writes_and_a_failed_login_gets_a_sentence() {
+    let home = tempfile::tempdir().expect("a directory");
+    let server = serve_to_ann(home.path(), "read");
+    assert!(front_page(&server, "ann:secret").body.contains("Read-only for this user"));
+
+    let refused = front_page(&server, "ann:wrong");
+    assert_eq!(refused.status, 401);
+    assert_eq!(refused.header("www-authenticate"), "Basic realm=\"BeachDB\"");
+    assert!(refused.body.starts_with("The web UI needs a valid user name"), "{}", refused.body);
+    visit("reader", &address_of(&server), home.path());
 }
 
 #[test]

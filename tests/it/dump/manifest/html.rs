@@ -19,6 +19,12 @@ fn page_of(beach: &TestDir) -> PathBuf {
     page
 }
 
+/// Returns the JSON of a page's events.
+fn events_in(page: &str) -> &str {
+    let (_, rest) = page.split_once("application/json\">").expect("the events");
+    rest.split_once("</script>").expect("their end").0
+}
+
 /// Plays the animation to its end, where the page must show the same tree as the tool.
 #[test]
 fn the_page_plays_in_a_browser() {
@@ -44,6 +50,39 @@ fn step_through_edits(beach: &TestDir) -> Option<Value> {
     let report = visit("edits", &format!("file://{}", page_of(beach).display()), beach.root())?;
     assert_eq!(report["faults"], json!([]));
     Some(report)
+}
+
+/// Each SSTable of the course's tree has a name, and lies under exactly the keys that it spans.
+#[test]
+fn a_small_tree_has_a_column_for_each_key() {
+    let beach = TestDir::sand();
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/learn/three-levels.sh");
+    beach.tool("sh", &[script, "sand"]).expect(0);
+
+    let Some(report) = step_through_edits(&beach) else { return };
+    let spans = ["gull", "crab gull seal", "crab gull seal tide"];
+    assert_eq!(report["tables"], json!(spans.map(|keys| json!({"has_name": true, "keys": keys}))));
+}
+
+/// The newer SSTable is as large as the older one, but ends before the last key.
+#[test]
+fn the_last_key_of_a_large_tree_lies_above_its_sstable_only() {
+    let beach = TestDir::sand();
+    let db = beachdb::Db::open(beach.db()).expect("open");
+    for last in ["tide", "seal"] {
+        let mut batch = beachdb::WriteBatch::new();
+        for number in 0..100 {
+            batch.put(format!("crab{number:02}"), "v");
+        }
+        batch.put(last, "v");
+        db.write(batch, beachdb::Durability::Buffered).expect("written");
+        db.flush().expect("flush");
+    }
+    db.close().expect("close");
+
+    let Some(report) = step_through_edits(&beach) else { return };
+    let keys = |index: usize| report["tables"][index]["keys"].as_str().expect("labels");
+    assert_eq!([keys(0), keys(1)], ["crab00", "crab00 tide"], "{report}");
 }
 
 /// The key axis comes from the last tree, so the earlier SSTables begin and end between its keys.
@@ -98,9 +137,7 @@ fn equal_sstables_of_the_history_get_equal_widths() {
     db.close().expect("close");
 
     let page = fs::read_to_string(page_of(&beach)).expect("UTF-8");
-    let (_, rest) = page.split_once("application/json\">").expect("the events");
-    let (events, _) = rest.split_once("</script>").expect("their end");
-    let events: Vec<Value> = serde_json::from_str(events).expect("JSON");
+    let events: Vec<Value> = serde_json::from_str(events_in(&page)).expect("JSON");
     let levels = events.iter().flat_map(|event| event["levels"].as_array().expect("levels"));
     let tables: Vec<_> = levels.flat_map(|level| level.as_array().expect("SSTables")).collect();
     for table in &tables[..3] {
@@ -124,7 +161,8 @@ fn any_key_fits_into_the_page() {
     db.close().expect("close");
     let page = page_of(&beach);
     let text = fs::read_to_string(&page).expect("UTF-8");
-    assert!(text.len() < 216 << 10, "{}", text.len());
+    let events = events_in(&text);
+    assert!(events.len() < 8 << 10, "{}", events.len());
     assert_eq!(text.matches("</script>").count(), 2);
     let twice = beach.tool(MANIFEST, &["html", "sand"]);
     assert_eq!(twice.out, text, "standard output has the same page");
