@@ -6,7 +6,13 @@ import path from 'node:path';
 import puppeteer from 'puppeteer-core';
 
 export const [, , what, address, home] = process.argv;
-export const launch = (options, flags = []) => puppeteer.launch({...options, executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage', ...flags], protocolTimeout: 3_600_000});
+const executablePath = process.env.BEACH_BROWSER ?? process.env.CHROMIUM ?? '/usr/bin/chromium';
+// Firefox writes to the home directory even if it has a profile elsewhere.
+const FIREFOX = {browser: 'firefox', env: {...process.env, HOME: process.env.BEACH_STORES ?? home}, timeout: 180_000};
+export const launch = (options, flags = []) => puppeteer.launch({
+  ...options, executablePath, protocolTimeout: 3_600_000,
+  ...path.basename(executablePath).startsWith('firefox') ? FIREFOX : {args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage', ...flags]},
+});
 export const browser = await launch();
 export const page = await browser.newPage(), complaints = [], report = {};
 page.on('console', (m) => ['error', 'warn'].includes(m.type()) && !page.expectedErrors?.test(m.text()) && complaints.push(m.text()));

@@ -20,17 +20,22 @@ use crate::support::skips::{Need, require};
 /// Runs a scenario of `tests/clients/page.mjs` and returns its report, or `None` if Chromium or
 /// Puppeteer is missing.
 pub(crate) fn visit(what: &str, address: &str, home: &Path) -> Option<Value> {
+    let chromium = std::env::var_os("CHROMIUM").unwrap_or_else(|| "/usr/bin/chromium".into());
+    visit_in(Path::new(&chromium), Need::Browser, what, address, home)
+}
+
+/// Like [`visit`], in the browser with this executable. `need` is the reason for a skip.
+fn visit_in(browser: &Path, need: Need, what: &str, address: &str, home: &Path) -> Option<Value> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
-    let env = [("BEACH", Path::new(env!("CARGO_BIN_EXE_beach"))), ("BEACH_STORES", home)];
-    let node = |args: &[&str]| {
-        let mut node = Command::toolchain("node");
-        node.args(args).envs(env).inherit(&["CHROMIUM"]).current_dir(dir).output()
-    };
-    let probe = "import 'puppeteer-core'; import fs from 'fs'; fs.statSync(process.env.CHROMIUM ?? '/usr/bin/chromium')";
-    if !require(
-        Need::Browser,
-        node(&["--input-type=module", "-e", probe]).is_ok_and(|it| it.status.success()),
-    ) {
+    let env = [
+        ("BEACH", Path::new(env!("CARGO_BIN_EXE_beach"))),
+        ("BEACH_STORES", home),
+        ("BEACH_BROWSER", browser),
+    ];
+    let node =
+        |args: &[&str]| Command::toolchain("node").args(args).envs(env).current_dir(dir).output();
+    let probe = ["--input-type=module", "-e", "import 'puppeteer-core'"];
+    if !require(need, browser.exists() && node(&probe).is_ok_and(|it| it.status.success())) {
         return None;
     }
     let kept = std::env::var_os("BEACH_SCREENSHOTS").map_or_else(|| home.to_owned(), Into::into);
@@ -106,6 +111,17 @@ pub(super) fn visit_practice_store(what: &str) {
 #[test]
 fn a_learner_steps_through_a_lesson_and_repeats_it() {
     visit_practice_store("lesson");
+}
+
+/// All other tests of the web UI use Chromium.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_lesson_works_in_firefox() {
+    let home = tempfile::tempdir().expect("a directory");
+    let play = WebUiProcess::start(&["play"], home.path());
+    let firefox = Path::new("/usr/bin/firefox-esr");
+    visit_in(firefox, Need::Firefox, "lesson", &play.address, home.path());
+    play.stop(home.path());
 }
 
 /// Reads each lesson with Next alone, and then drives it with seeded random clicks and keys. Each
