@@ -69,7 +69,12 @@ test("each label's tick stands at its key, and no two labels overlap", () => {
         const plan = layout(play(hello({6: run}, axis)), {...VIEW, zoom});
         const labels = heads(plan, zoom);
         const shown = samples.filter(({p}) => zoom[0] <= p && p <= zoom[1]);
-        assert.equal(labels.at(-1)?.words, shown.at(-1)?.key);
+        if (shown.length === 0) {
+          const after = samples.findIndex(({p}) => p > zoom[1]);
+          assert.deepEqual(labels.map(({words}) => words), [`between ${samples[after - 1].key} and ${samples[after].key}`]);
+          continue;
+        }
+        assert.equal(labels.at(-1).words, shown.at(-1).key);
         labels.forEach(({words, x, w, align}, index) => {
           const tick = align === 'right' ? x + w : x, message = `${words} among ${places} in ${zoom}`;
           assert(Math.abs(tick - plan.at(samples.find(({key}) => key === words).p)) < .01, message);

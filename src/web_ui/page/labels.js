@@ -88,14 +88,27 @@ function alike(a, b) {
 }
 
 /**
+ * Returns the label for a part of the axis in which no key is known. It names the nearest keys outside that part.
+ * @param {Sample[]} known The samples in key order.
+ * @param {number[]} zoom The start and the end of the part that is shown.
+ * @param {AxisPlan} plan
+ * @returns {AxisLabel[]}
+ */
+export function gapLabels(known, [from, to], {left, width}) {
+  const before = known.findLast(({p}) => p < from), after = known.find(({p}) => p > to);
+  if (!before || !after) return [];
+  const words = `between ${name(before.key)} and ${name(after.key)}`;
+  return [{id: 'axis 0', prefix: sharedStart(before.key, after.key), words, x: left, w: width, align: 'center'}];
+}
+
+/**
  * Returns labels for the first key, the last key, and a few keys between them.
- * @param {Sample[]} shown The samples in the part of the axis that is shown, in key order.
+ * @param {Sample[]} shown The samples in the part of the axis that is shown, in key order. There is at least one.
  * @param {number[]} zoom The start and the end of that part.
  * @param {AxisPlan} plan
  * @returns {AxisLabel[]}
  */
 export function keyLabels(shown, [from, to], {left, width, slim}) {
-  if (shown.length === 0) return [];
   const ticks = shown.map(({key, p}) => ({key, x: width * (p - from) / (to - from)}));
   const last = ticks[ticks.length - 1], room = width / (slim ? 3 : 5);
 

@@ -1,7 +1,7 @@
 // The layout: across is the key, down is the age. A plan depends only on the state and the window.
 
 import {BOTTOM, endKeys, keysOf} from './axis.js';
-import {keyLabels, prefixLabels} from './labels.js';
+import {gapLabels, keyLabels, prefixLabels} from './labels.js';
 import {entriesOf, isCorrupt, isDeleted, isExpired, isListed, newest, said, tables, title, versions} from './state.js';
 import {bytes, count, cut, file, html, name, percent} from './words.js';
 
@@ -263,7 +263,9 @@ export function heads(p, zoom) {
   const {samples} = p.s, shown = (some) => some.filter((it) => it.p >= zoom[0] && it.p <= zoom[1]);
   const prefixes = samples.length > 2 && prefixLabels(samples, zoom, p);
   if (prefixes) return prefixes;
-  if (shown(samples).length <= 2) return keyLabels(shown(endKeys(p.s)), zoom, p);
+  const ends = shown(samples).length > 2 ? [] : endKeys(p.s);
+  if (shown(ends).length > 0 && shown(ends).length >= shown(samples).length) return keyLabels(shown(ends), zoom, p);
+  if (!shown(samples).length) return gapLabels(samples.length ? samples : ends, zoom, p);
   // A sample may be only the start of a key.
   return keyLabels(shown(samples), zoom, p).map(({key, ...label}) => ({...label, prefix: key}));
 }
