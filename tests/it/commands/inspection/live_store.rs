@@ -256,9 +256,9 @@ const NOT_INSPECTING: [&str; 24] = [
     "repair",
 ];
 
-/// Every command that inspects a store or one of its files, as the tool and its arguments. `TABLE`
-/// and `LOG` stand for files, and `-o` writes outside the store. New commands must be added here,
-/// or `every_inspecting_command_is_tested` fails.
+/// Every command that inspects a store or one of its files, as the tool and its arguments. `TABLE`,
+/// `LOG` and `EDITS` stand for files, and `-o` writes outside the store. New commands must be added
+/// here, or `every_inspecting_command_is_tested` fails.
 const INSPECTING: &[(&str, &str)] = &[
     (BEACH, "--db sand get key001"),
     (BEACH, "--db sand scan"),
@@ -303,6 +303,7 @@ const INSPECTING: &[(&str, &str)] = &[
     (MANIFEST, "diff 1 3 sand"),
     (MANIFEST, "summarize sand"),
     (MANIFEST, "check sand"),
+    (MANIFEST, "at EDITS 70"),
     (MANIFEST, "html sand -o page.html"),
 ];
 
@@ -341,6 +342,7 @@ fn run_inspecting_commands(beach: &TestDir, has_writer: bool) -> usize {
             continue;
         }
         let line = line.replace("LOG", &file(".wal")).replace("TABLE", &file(".sst"));
+        let line = line.replace("EDITS", &file("MANIFEST-"));
         let words: Vec<&str> = line.split(' ').collect();
         let run = beach.tool(tool, &words);
         if run.err.contains("not there yet") {
