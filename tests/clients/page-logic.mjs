@@ -5,6 +5,7 @@ import {test} from 'node:test';
 import {explain} from '../../src/web_ui/page/panels.js';
 import {heads, layout} from '../../src/web_ui/page/scene.js';
 import {apply, blank, read, unfold} from '../../src/web_ui/page/state.js';
+import {keyIn, partsOf} from '../../src/web_ui/page/words.js';
 
 const VIEW = {width: 1280, height: 600, zoom: [0, 1], hasMemory: true};
 
@@ -97,4 +98,9 @@ test('an SSTable with one key is visible in a large tree, and covers no neighbou
   const bars = [1, 2, 3, 4].map((n) => plan.items.find(({id}) => id === `t${n}`));
   for (const {x, w} of bars) assert(w >= 5.9 && x + w <= plan.right, `${x}, ${w}`);
   for (const index of [0, 1]) assert(bars[index].x + bars[index].w < bars[index + 1].x);
+});
+
+test('keyspaces sort by their numbers', () => {
+  const keys = ['#10', '#2'].map((keyspace) => keyIn({keyspace, key: 'a'})).sort();
+  assert.deepEqual(keys.map((key) => partsOf(key).keyspace), ['#2', '#10']);
 });

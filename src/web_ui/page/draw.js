@@ -139,16 +139,24 @@ const BARS = (p, {zoom: [a, b]}) => html`<div id="legend"><span class="wide">Acr
 
 const OUTCOMES = {out_of_range: 'key range: skipped', too_new: 'newer than this read: skipped', filter_negative: 'Bloom filter: not here', absent: 'not there', false_positive: 'Bloom filter said maybe: not there', failed: 'could not be read'};
 
+/** A row has room for one tag. The step for a range tombstone replaces the one that passed its row, but not the one that found the version. */
+function taggedSteps({steps, deleted_by: deletedBy}) {
+  const rowOf = (step) => step.level || (step.number ?? step.where), last = steps.at(-1);
+  const passed = deletedBy && steps.find((step) => step !== last && rowOf(step) === rowOf(last));
+  return steps.filter((step) => !passed || step !== (passed.outcome === 'found' ? last : passed));
+}
+
 function trace(p, view) {
-  const {trace: t, trace: {steps}} = p.s, x = p.hasCells ? p.at(t.key) + p.cell / 2 : p.at(t.p), isLeft = x < p.left + p.width / 2, room = (isLeft ? view.width - x : x - p.left) - 10, gap = 6;
+  const {trace: t} = p.s, steps = taggedSteps(t), x = p.hasCells ? p.at(t.key) + p.cell / 2 : p.at(t.p), isLeft = x < p.left + p.width / 2, room = (isLeft ? view.width - x : x - p.left) - 10, gap = 6;
   let end = p.head;
   steps.forEach((step, i) => {
     const item = step.number && p.items.find((it) => it.id === `t${step.number}`), goal = step.outcome === 'found' && p.items.find((it) => it.seq === step.seqno);
     const shelf = p.shelves[{memtable: 0, immutable: 1}[step.where]], row = item?.y ?? shelf ?? p.rows[step.level] ?? p.end;
     // Among cells, it has a line of its own above them.
     const y = p.hasCells ? row + TAG / 2 : row + (item?.h ?? p.u) / 2;
-    end = goal ? goal.y : y;
-    const found = step.outcome === 'found', words = found ? t.isFound ? `found ${t.found}` : t.expired ? 'found: expired' : t.isRangeDeleted ? 'found: hidden by a range delete' : 'tombstone: deleted' : OUTCOMES[step.outcome];
+    const isDeciding = !!t.deleted_by && step === t.steps.at(-1);
+    if (!isDeciding) end = goal ? goal.y : y;
+    const found = step.outcome === 'found', words = isDeciding ? 'this range delete hides it' : found ? t.isFound ? `found ${t.found}` : t.expired ? 'found: expired' : t.isRangeDeleted ? 'found: hidden by a range delete' : 'tombstone: deleted' : OUTCOMES[step.outcome];
     const spent = sourceOf(step) ? ` · block ${step.block} from ${sourceOf(step)}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = p.slim ? '' : spent + (step.opened && spent ? sourceOf(step) ? ' with opening the SSTable' : ' to open the SSTable' : ''), isAbsent = i === steps.length - 1 && !found;
     const css = `--i:${i};${isLeft ? `left:${x + gap}px` : `left:auto;right:${view.width - x + gap}px`};top:${y - 8}px;max-width:${room}px`;
     // A step that has read a block leads to its bytes.

@@ -209,7 +209,7 @@ const changes = {
   },
 
   compaction_ended(s, e) {
-    const dropped = [e.older && count(e.older, 'older version'), e.tombstones && count(e.tombstones, 'tombstone')].filter(Boolean).join(' and '), isMove = moves(e.gone, e.tables.map((t) => t.n));
+    const dropped = [e.older && count(e.older, 'outdated value'), e.tombstones && count(e.tombstones, 'tombstone')].filter(Boolean).join(' and '), isMove = moves(e.gone, e.tables.map((t) => t.n));
     // `writer` distinguishes the copies that a compaction has written from the entries of its inputs.
     const made = e.tables.map((t) => ({...t, writer: isMove ? tables(s).find((it) => it.n === t.n)?.writer : e.job}));
     return {

@@ -61,6 +61,9 @@ export const file = (n, kind = 'sst') => `${String(n).padStart(6, '0')}.${kind}`
 
 const MARK = '\u0100';
 
+/** Pads the number of a keyspace, so that keys sort as they are stored: `#10` comes after `#2`. */
+const sortable = (keyspace) => keyspace.replace(/^#(\d+)$/, (_, number) => `#${number.padStart(10, '0')}`);
+
 /** The bytes in an object's field of this name, or in `…_b64` if they are not text; null if it has neither. */
 export function bytesIn(object, name) {
   const text = object[name] ?? null, base64 = object[`${name}_b64`];
@@ -70,19 +73,19 @@ export function bytesIn(object, name) {
 /** The key in an object's field of this name, or in `…_b64` if it is not text. */
 export function keyIn(object, name = 'key') {
   const key = bytesIn(object, name) ?? '';
-  return object.keyspace ? MARK + object.keyspace + MARK + key : key;
+  return object.keyspace ? MARK + sortable(object.keyspace) + MARK + key : key;
 }
 
 /** The end of the range that an object deletes, or null; an empty end is the end of the keyspace. */
 export function endIn({keyspace, to, to_b64}) {
   if (to === undefined && to_b64 === undefined) return null;
-  return to === '' ? (keyspace ? `${MARK}${keyspace}\u0101` : MARK) : keyIn({keyspace, to, to_b64}, 'to');
+  return to === '' ? (keyspace ? `${MARK}${sortable(keyspace)}\u0101` : MARK) : keyIn({keyspace, to, to_b64}, 'to');
 }
 
 /** The keyspace and the bytes of a key. */
 export function partsOf(key) {
   const end = key.lastIndexOf(MARK); // a name may contain the mark, but bytes cannot
-  return end > 0 ? {keyspace: key.slice(1, end), bytes: key.slice(end + 1)} : {keyspace: null, bytes: key};
+  return end > 0 ? {keyspace: key.slice(1, end).replace(/^#0+(?=\d+$)/, '#'), bytes: key.slice(end + 1)} : {keyspace: null, bytes: key};
 }
 
 /** Whether a key is one of the store's own, like those that name keyspaces. */
@@ -132,4 +135,4 @@ export function addressOf(path, key, query = '') {
 }
 
 /** The key with these bytes in the keyspace with this name. */
-export const inKeyspace = (keyspace, bytes) => (keyspace === 'default' ? bytes : MARK + keyspace + MARK + bytes);
+export const inKeyspace = (keyspace, bytes) => (keyspace === 'default' ? bytes : MARK + sortable(keyspace) + MARK + bytes);
