@@ -21,7 +21,7 @@ mod manifest;
 mod part;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod raft_log;
-mod range_reach;
+pub(crate) mod range_reach;
 mod recorded;
 mod selection;
 pub(crate) mod settings;

@@ -29,6 +29,9 @@ mod tournament;
 mod tree;
 mod write;
 
+#[cfg(feature = "cli")]
+pub(crate) use compaction::Rule;
+pub use compaction::entry_counts::{DroppedEntries, KeptEntries};
 pub use compaction::report::{JobReport, JobTable};
 pub use compaction::{Action, Cause, Strategy};
 pub use db::Db;

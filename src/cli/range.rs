@@ -177,6 +177,15 @@ pub(crate) fn overlaps(range: &KeyInterval, table: &TableMeta) -> bool {
     range.overlaps(&table.smallest.user, &table.largest.user) && !is_empty(range)
 }
 
+/// Whether a range tombstone of an SSTable deletes a key in the range.
+pub(crate) fn is_reached_by(range: &KeyInterval, table: &TableMeta) -> bool {
+    table.ranges.tombstones.iter().any(|tombstone| {
+        let to = Some(tombstone.to.clone()).filter(|to| !to.is_empty());
+        let deleted = KeyInterval { from: Some(tombstone.from.clone()), to };
+        !is_empty(&intersect(range.clone(), deleted))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

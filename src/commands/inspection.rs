@@ -6,4 +6,5 @@ pub(super) mod explain;
 pub(super) mod find;
 pub(super) mod lsm;
 pub(super) mod progress;
+pub(super) mod rules;
 pub(super) mod stats;

@@ -2,5 +2,6 @@
 
 pub(super) mod compact;
 pub(super) mod config;
+mod entry_counts;
 pub(super) mod flush;
 pub(super) mod single_job;

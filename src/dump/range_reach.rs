@@ -93,7 +93,10 @@ pub(super) fn table_fields(table: &TableMeta) -> impl Serialize {
 
 /// Returns the JSON of range tombstones, or `None` if there are none. Their ends are stored keys, like
 /// the first and the last key of an SSTable.
-pub(super) fn tombstone_list<'a>(tombstones: &'a [RangeTombstone]) -> Option<impl Serialize> {
-    let one = |RangeTombstone { from, to, seqno }: &'a RangeTombstone| fields!(from: ByteString(from), to: (!to.is_empty()).then_some(ByteString(to)), seqno);
+pub(crate) fn tombstone_list<'a>(tombstones: &'a [RangeTombstone]) -> Option<impl Serialize> {
+    let one = |RangeTombstone { from, to, seqno }: &'a RangeTombstone| {
+        let to = (!to.is_empty()).then_some(ByteString(to));
+        fields!(from: ByteString(from), to, seqno)
+    };
     (!tombstones.is_empty()).then(|| tombstones.iter().map(one).collect::<Vec<_>>())
 }

@@ -14,6 +14,7 @@
 //! - A crash at any point leaves the tree as it was either before the edit or after it.
 
 pub(crate) mod dense_garbage;
+pub(crate) mod entry_counts;
 pub(crate) mod garbage;
 pub(crate) mod neighbours;
 pub(crate) mod output_splitter;
@@ -33,6 +34,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use crate::engine::tree::shape::{Debt, TreeShape};
 pub use crate::format::edit::Cause;
 use crate::types::{FileNumber, Level, SeqNo};
+pub(crate) use picker::rule::Rule;
 
 /// The compaction strategy. Each open may choose a different one, and continues from the existing
 /// tree.
@@ -88,6 +90,8 @@ pub(crate) struct PickerInputs {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Job {
     pub(crate) cause: Cause,
+    /// The figures of the cause, if it has any.
+    pub(crate) rule: Option<Rule>,
     pub(crate) action: Action,
     /// The SSTables that the job removes from the tree: those of L0 newest first, then level by
     /// level.
@@ -97,6 +101,11 @@ pub(crate) struct Job {
 }
 
 impl Job {
+    /// Returns the job with the figures that have made it due.
+    pub(crate) fn because(self, rule: Rule) -> Job {
+        Job { rule: Some(rule), ..self }
+    }
+
     /// Returns the level of each input, from L0 down.
     pub(crate) fn levels_in_order(&self) -> impl Iterator<Item = Level> {
         let mut levels: Vec<Level> = self.inputs.iter().map(|(level, _)| *level).collect();

@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use hdrhistogram::Histogram;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::compaction::Action;
+use super::compaction::entry_counts::EntryCounts;
 use super::compaction::run::Merged;
 use super::stats::SyncTimes;
-use crate::format::table::TableMeta;
 use crate::runtime::probe::Probe;
 
 /// A counter that only increases. Relaxed, since it is only for statistics and nothing depends on its order.
@@ -38,9 +37,8 @@ pub(crate) struct HandleCounters {
     pub(crate) moves: Counter,
     pub(crate) compacted_bytes_in: Counter,
     pub(crate) compacted_bytes_out: Counter,
-    pub(crate) dropped_shadowed: Counter,
-    pub(crate) dropped_tombstones: Counter,
-    pub(crate) expired: Counter,
+    pub(crate) flushed_entries: Counter,
+    pub(crate) entries: Mutex<EntryCounts>,
     pub(crate) blocks_copied: Counter,
     pub(crate) syncs: Counter,
     pub(crate) sync_us: Counter,
@@ -48,39 +46,11 @@ pub(crate) struct HandleCounters {
 }
 
 impl HandleCounters {
-    /// Counts a compaction, and returns how many older versions and tombstones it has dropped.
-    /// `merged` is the result of the merge, if there was one.
-    pub(crate) fn compacted(
-        &self,
-        action: Action,
-        inputs: &[&TableMeta],
-        merged: Option<&Merged>,
-    ) -> (u64, u64) {
-        let mut shadowed = 0;
-        let mut tombstones = 0;
-        if let Some(merged) = merged {
-            self.merged(merged);
-            shadowed = merged.dropped_shadowed;
-            tombstones = merged.dropped_tombstones;
-        } else if action == Action::Drop {
-            for table in inputs {
-                shadowed += table.entries.saturating_sub(table.tombstones);
-                tombstones += table.tombstones;
-            }
-        } else {
-            self.moves.add(inputs.len() as u64);
-        }
-
-        self.dropped_shadowed.add(shadowed);
-        self.dropped_tombstones.add(tombstones);
-        (shadowed, tombstones)
-    }
-
-    fn merged(&self, merged: &Merged) {
+    /// Counts a compaction that has merged its inputs.
+    pub(crate) fn merged(&self, merged: &Merged) {
         self.compactions.add(1);
         self.compacted_bytes_in.add(merged.bytes_in);
         self.compacted_bytes_out.add(merged.bytes_out);
-        self.expired.add(merged.expired);
         self.blocks_copied.add(merged.blocks_copied);
         if merged.blocks_copied > 0 {
             Probe::CopiedBlock.hit();

@@ -19,6 +19,7 @@ pub(super) mod readable;
 #[cfg(all(feature = "server", unix))]
 mod server_hooks;
 mod settings;
+mod space_estimate;
 mod stats;
 
 use std::ops::ControlFlow;

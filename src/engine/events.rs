@@ -104,9 +104,9 @@ pub enum Event {
         job: u64,
         /// The current key.
         key: Vec<u8>,
-        /// Versions dropped so far because a newer one hides them.
+        /// Values dropped so far, because they were overwritten or deleted, or had expired.
         dropped_shadowed: u64,
-        /// Tombstones dropped so far because nothing older is left.
+        /// Tombstones dropped so far, because they had nothing left to hide.
         dropped_tombstones: u64,
     },
     /// A compaction has finished, and the tree has changed accordingly.
@@ -121,9 +121,9 @@ pub enum Event {
         output: Level,
         /// Bytes written.
         bytes: u64,
-        /// Versions dropped because a newer one hides them.
+        /// Values dropped, for any reason.
         dropped_shadowed: u64,
-        /// Tombstones dropped because nothing older is left.
+        /// Tombstones dropped, because they had nothing left to hide.
         dropped_tombstones: u64,
         /// Duration of the compaction, in microseconds.
         us: u64,

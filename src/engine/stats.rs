@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use super::compaction::entry_counts::DroppedEntries;
 use crate::format::edit;
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level, SeqNo};
@@ -160,21 +161,29 @@ pub struct Stats {
     pub compacted_bytes_in: u64,
     /// SSTable bytes written by compactions of this handle.
     pub compacted_bytes_out: u64,
-    /// Versions that compactions dropped because a newer version hides them from every reader.
+    /// Values that this handle's flushes and compactions dropped, for any reason.
     pub dropped_shadowed: u64,
-    /// Tombstones that compactions dropped because no older version was left.
+    /// Tombstones that they dropped, because those had nothing left to hide.
     pub dropped_tombstones: u64,
+    /// The entries that they dropped, by reason.
+    pub dropped: DroppedEntries,
+    /// Expired values that they wrote as tombstones, because older versions may have remained.
+    pub expired_to_tombstones: u64,
+    /// Entries that this handle's flushes read. Overlapping range deletes count by their pieces.
+    pub flushed_entries: u64,
     /// Blocks that compactions copied unchanged.
     pub blocks_copied: u64,
     /// Bytes read so far by the running compaction. The other counters do not include them yet.
     pub compacting_bytes: u64,
     /// Sorted runs that a single get may have to search.
     pub read_amplification: u64,
-    /// The ratio of the SSTables' size to their size after a full compaction, estimated from
-    /// SSTable metadata. The estimate assumes that every entry outside the largest sorted run
-    /// replaces or deletes an entry in that run. At most 1000, and `None` without SSTables.
+    /// The SSTables' size, divided by [`Stats::needed_bytes_estimate`]. This estimate is no bound. It is
+    /// capped at 1000, and is `None` without SSTables.
     pub space_amplification: Option<f64>,
-    /// The compaction debt: the bytes that compactions must still read before no more are due.
+    /// An estimate of the SSTables' size after a full compaction, from their metadata. It assumes that
+    /// every entry outside the largest sorted run replaces or deletes an average entry in that run.
+    pub needed_bytes_estimate: u64,
+    /// The compaction debt: an estimate of the bytes that compactions must read to catch up.
     pub debt_bytes: u64,
     /// Write stalls by reason.
     pub stalls: StallStats,
@@ -194,7 +203,7 @@ pub struct Stats {
 impl Stats {
     /// Returns the compaction counters, under the names that `beach compact` reports.
     #[cfg(feature = "cli")]
-    pub(crate) fn compaction_counters(&self) -> [(&'static str, u64); 6] {
+    pub(crate) fn compaction_counters(&self) -> [(&'static str, u64); 12] {
         [
             ("dropped_shadowed", self.dropped_shadowed),
             ("dropped_tombstones", self.dropped_tombstones),
@@ -202,6 +211,12 @@ impl Stats {
             ("moves", self.moves),
             ("read_bytes", self.compacted_bytes_in),
             ("written_bytes", self.compacted_bytes_out),
+            ("entries_flushed", self.flushed_entries),
+            ("dropped_overwritten", self.dropped.overwritten),
+            ("dropped_deleted", self.dropped.deleted),
+            ("dropped_expired", self.dropped.expired),
+            ("dropped_evicted", self.dropped.evicted),
+            ("expired_to_tombstones", self.expired_to_tombstones),
         ]
     }
 

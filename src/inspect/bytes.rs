@@ -30,7 +30,7 @@ macro_rules! byte_uses {
 
 byte_uses! {
     Live = "SSTables: values that a read returns";
-    Shadowed = "SSTables: older values, hidden by newer versions";
+    Shadowed = "SSTables: overwritten, deleted or expired values";
     Tombstones = "SSTables: tombstones";
     Index = "SSTables: indexes";
     Filter = "SSTables: Bloom filters";
@@ -39,7 +39,7 @@ byte_uses! {
     #[serde(rename = "log_live")]
     WalLive = "WALs: values that a read returns";
     #[serde(rename = "log_shadowed")]
-    WalShadowed = "WALs: older values, hidden by newer versions";
+    WalShadowed = "WALs: overwritten, deleted or expired values";
     #[serde(rename = "log_tombstones")]
     WalTombstones = "WALs: tombstones";
     #[serde(rename = "log_overhead")]

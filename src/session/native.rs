@@ -5,6 +5,7 @@ use std::path::Path;
 use super::keyspaces::{Catalog, check_keyspace, check_keyspace_among};
 use super::pairs::NativePairs;
 use super::{Session, is_served, report_dropped};
+use crate::Rule;
 use crate::cli::{CliResult, Output, size, waiting};
 use crate::inspect::inventory::StoreView;
 use crate::operation::{self, Lookup, Record};
@@ -227,6 +228,19 @@ impl<'s> NativeStore<'s> {
             reports.push(String::from_utf8(text?).ok()?);
         }
         reports.try_into().ok()
+    }
+
+    /// Returns the rules that start a compaction. A running server is asked for them, because its
+    /// options may differ from the saved settings that `db` has.
+    pub(crate) fn compaction_rules(self, db: &Db) -> Vec<Rule> {
+        #[cfg(all(feature = "server", unix))]
+        if let wait = super::connection::first_answer_limit(&self.session.options)
+            && let Some([json]) = self.server_reports([&["COMPACTSTEP", "RULES"]], wait)
+            && let Ok(rules) = serde_json::from_str(&json)
+        {
+            return rules;
+        }
+        db.compaction_rules()
     }
 
     /// Asks the server, if one is running, to sync its buffered writes. Waits up to `--wait` for that.

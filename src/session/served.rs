@@ -6,6 +6,8 @@ mod listing;
 use std::io;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
+
 use super::connection::{self, Connection};
 use crate::cli::{CliResult, CommandError, waiting};
 use crate::error::ErrorClass;
@@ -14,7 +16,7 @@ use crate::server::{
     COMPACTION_RUNNING, Failure, FailureKind, NAME_SIZE_MAX, QueuedBatch, RespValue,
 };
 use crate::session::StoreArgs;
-use crate::{Attributes, Error, JobReport, SeqNo};
+use crate::{Attributes, Error, SeqNo};
 
 pub(super) use listing::list;
 
@@ -142,15 +144,18 @@ impl ServedStore {
     }
 
     /// Runs `COMPACT` with these arguments. Returns the figures of [`crate::Stats::compaction_counters`].
-    pub(crate) fn compact(&mut self, words: &[&[u8]]) -> CliResult<[u64; 6]> {
+    pub(crate) fn compact(&mut self, words: &[&[u8]]) -> CliResult<[u64; 12]> {
         let reply = self.maintain(&[&[&b"COMPACT"[..]], words].concat())?;
         let RespValue::List(Some(fields)) = &reply else { return Err(unexpected_reply(&reply)) };
         let counters: Vec<u64> = fields.iter().filter_map(count_of).collect();
         counters.try_into().map_err(|_| unexpected_reply(&reply))
     }
 
-    /// Runs `COMPACTSTEP` with these arguments. Returns `None` if the server has no such job.
-    pub(crate) fn compact_step(&mut self, words: &[&[u8]]) -> CliResult<Option<JobReport>> {
+    /// Runs `COMPACTSTEP` with these arguments. Returns its JSON, or `None` if the server has no such job.
+    pub(crate) fn compact_step<T: DeserializeOwned>(
+        &mut self,
+        words: &[&[u8]],
+    ) -> CliResult<Option<T>> {
         let reply = self.maintain(&[&[&b"COMPACTSTEP"[..]], words].concat())?;
         match &reply {
             RespValue::Bytes(None) => Ok(None),

@@ -13,7 +13,7 @@ use crate::format::block::Block;
 use crate::format::bloom_filter;
 use crate::format::key::Trailer;
 use crate::format::table::{Handle, expiry};
-use crate::types::{SeqNo, ValueKind};
+use crate::types::ValueKind;
 
 /// The bytes that an entry takes in a block besides its key and value, approximately.
 pub(crate) const ENTRY_OVERHEAD: usize = 8;
@@ -34,8 +34,8 @@ impl VersionLookup {
         VersionLookup { table, leaf: None, block: None }
     }
 
-    /// Adds the sequence numbers of a key's values and point tombstones to `versions`.
-    pub(crate) fn find(&mut self, user_key: &[u8], versions: &mut Vec<SeqNo>) -> Result<()> {
+    /// Adds the trailers of a key's values and point tombstones to `versions`.
+    pub(crate) fn find(&mut self, user_key: &[u8], versions: &mut Vec<Trailer>) -> Result<()> {
         if !self.table.passes_filter(bloom_filter::hash(user_key))? {
             return Ok(());
         }
@@ -88,13 +88,13 @@ impl VersionLookup {
         leaf: &Leaf,
         position: usize,
         user_key: &[u8],
-        versions: &mut Vec<SeqNo>,
+        versions: &mut Vec<Trailer>,
     ) -> Result<()> {
         let block = match self.block.take() {
             Some((last_position, block)) if last_position == position => block,
             _ => match leaf.large_value(position) {
                 Some(key) if key.user == user_key => {
-                    versions.push(key.trailer.seqno());
+                    versions.push(key.trailer);
                     return Ok(());
                 }
                 _ => self.table.read_data_block(leaf, position)?,
@@ -105,7 +105,7 @@ impl VersionLookup {
         for entry in (first..block.count()).take_while(|entry| block.key_is(*entry, user_key)) {
             let trailer = block.trailer(entry);
             if trailer.kind() != Some(ValueKind::DeleteRange) {
-                versions.push(trailer.seqno());
+                versions.push(trailer);
             }
         }
 

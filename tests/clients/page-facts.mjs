@@ -65,7 +65,7 @@ async function compareTree(store) {
   const shown = (await labels('.bar')).filter((it) => it.startsWith('SSTable '));
   assert.deepEqual(shown.sort(), tables.map((t) => `SSTable ${String(t.number).padStart(6, '0')}.sst, ${t.bytes} B, in L${t.level}, ${t.smallest} … ${t.largest}`).sort());
   const gauges = await Promise.all(['write', 'read', 'space'].map(async (it) => +await text(`[data-gauge=${it}] b`)));
-  [summary.write_amplification, summary.read_amplification, summary.space_amplification_max].forEach((figure, i) => assert(Math.abs(gauges[i] - figure) < .011, `${gauges}: ${figure}`));
+  [summary.write_amplification, summary.read_amplification, summary.space_amplification_estimate].forEach((figure, i) => assert(Math.abs(gauges[i] - figure) < .011, `${gauges}: ${figure}`));
   const keys = lines(BEACH, '--db', store, 'scan').flatMap((it) => it.key ?? []);
   const holds = await text('#holds');
   assert(holds.startsWith(`${keys.length} keys from ${keys[0]} to ${keys.at(-1)}.`) && holds.includes(` in ${tables.length} SSTables`), holds);

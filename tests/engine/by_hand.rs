@@ -69,3 +69,39 @@ fn every_strategy_settles_a_tree_that_was_built_by_hand() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_job_says_what_a_snapshot_has_kept() -> Result<()> {
+    let db = manual(&SimVfs::new()).open(DIR)?;
+    db.put("crab", "1")?;
+    db.put("gull", "1")?;
+    let snapshot = db.snapshot();
+    db.put("crab", "2")?;
+    db.delete("gull")?;
+    db.flush()?;
+
+    let job = db.compact_level(Level(0))?.expect("a job");
+    assert_eq!((job.kept.for_snapshots, job.kept.for_undo, job.dropped_shadowed), (3, 0, 0));
+
+    drop(snapshot);
+    let job = db.compact_level(Level(1))?.expect("a job");
+    assert_eq!((job.dropped.overwritten, job.dropped.deleted, job.dropped.tombstones), (1, 1, 1));
+    assert_eq!((job.kept, db.stats().dropped), (Default::default(), job.dropped));
+    Ok(())
+}
+
+/// The name of the keyspace is copied, and so is not among the dropped entries.
+#[test]
+fn fifo_counts_the_values_that_it_gives_up_as_evicted() -> Result<()> {
+    let db = manual(&SimVfs::new()).strategy(Strategy::Fifo { size_max: 1 }).open(DIR)?;
+    let reef = db.open_keyspace("reef")?;
+    for key in ["crab", "gull"] {
+        reef.put(key, "1")?;
+        db.flush()?;
+    }
+
+    let job = db.compact_step()?.expect("a job");
+    assert_eq!((job.inputs[0].entries, job.outputs[0].entries), (2, 1));
+    assert_eq!((job.dropped.evicted, job.dropped.expired, job.dropped_shadowed), (1, 0, 1));
+    Ok(())
+}

@@ -5,9 +5,6 @@
 mod answers;
 mod basics;
 #[cfg(unix)]
-#[path = "explanations/bytes.rs"]
-mod bytes;
-#[cfg(unix)]
 mod counts;
 #[cfg(unix)]
 mod golden_views;

@@ -9,6 +9,8 @@ mod commands;
 mod crash;
 mod dump;
 #[cfg(unix)]
+mod explanations;
+#[cfg(unix)]
 mod foreign;
 mod format_compatibility;
 #[cfg(unix)]

@@ -14,7 +14,7 @@ mod conditions;
 mod config;
 mod databases;
 mod demo;
-mod events;
+pub(crate) mod events;
 mod failures;
 mod hanging_fsync;
 mod hostile;

@@ -1,5 +1,7 @@
 //! `lsm`: shows the levels and SSTables of the LSM tree.
 
+mod range_tombstones;
+
 use textwrap::core::display_width;
 
 use crate::cli::args::{RangeArgs, ViewArgs};
@@ -8,19 +10,17 @@ use crate::cli::{
     ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, range, size,
 };
 use crate::commands::args::Args;
+use crate::commands::inspection::rules;
 use crate::commands::inspection::stats::amplification;
+use crate::dump::range_reach::tombstone_list;
 use crate::foreign::store::ForeignStore;
 use crate::inspect::TableMeta;
 use crate::session::{self, Session, Store, foreign};
-use crate::{BottomCompression, Db, KeyInterval, Keyspace, Level, LevelStats, Result, Stats};
+use crate::{BottomCompression, Db, KeyInterval, Keyspace, Level, LevelStats, Result, Rule, Stats};
 
 /// Width of the longest bar, in terminal cells.
 const BAR_MAX: usize = 24;
 const BAR_MIN: usize = 4;
-
-/// Explains the column `of raw`, whose value is surprisingly large for an SSTable with few entries.
-const RAW_RATIO_LEGEND: &str =
-    "of raw: file bytes per byte of keys and values (a tiny file is mostly metadata)";
 
 /// The SSTables that overlap a key range, and the estimated size of the keys in that range.
 struct RangeTables {
@@ -57,7 +57,7 @@ pub(crate) fn lsm(
     })?;
     out.data.keyspaces = names;
 
-    let tree = TreeReport::of(&db);
+    let tree = TreeReport::of(&db, store.compaction_rules(&db));
     if out.is_json() {
         tree.report(&within, out)?;
     } else {
@@ -94,17 +94,16 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyInterval, out: &mut Output) -> C
     let all = total(&tables);
     let runs: u64 = levels.iter().map(|it| it.runs).sum();
 
-    let shown: Vec<_> =
-        tables.iter().filter(|(_, table)| range::overlaps(range, table)).cloned().collect();
+    let shown: Vec<_> = tables.iter().filter(|(_, table)| affects(table, range)).cloned().collect();
     if tables.is_empty() {
         out.line("no SSTables; everything is in the WAL")?;
     } else {
         report_levels(&levels, out)?;
-        print_level_rows(&levels, &tables, out)?;
+        print_level_rows(&levels, &tables, &[], out)?;
         out.line("")?;
         print_tables(&shown, out)?;
         out.line("")?;
-        out.line(RAW_RATIO_LEGEND)?;
+        print_raw_ratio_legend(&all, out)?;
     }
 
     let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = all;
@@ -124,9 +123,21 @@ fn l0_runs_in_custom_order(store: &ForeignStore, tables: &[(Level, TableMeta)]) 
     counts.max().unwrap_or(0) as u64
 }
 
+/// Whether an SSTable may hold a key of the range, or deletes one.
+fn affects(table: &TableMeta, range: &KeyInterval) -> bool {
+    range::overlaps(range, table) || range::is_reached_by(range, table)
+}
+
+/// Explains the column `of raw`, whose value is surprisingly large for an SSTable with few entries.
+fn print_raw_ratio_legend(all: &LevelStats, out: &mut Output) -> CliResult<()> {
+    let operands = format!("{} / {} in all", size(all.bytes), size(all.raw_bytes));
+    let meaning = "file bytes per byte of keys and values";
+    out.sentence("", &format!("of raw: {meaning} ({operands}; a tiny file is mostly metadata)"))
+}
+
 fn tables_in_range(db: &Db, range: KeyInterval) -> Result<RangeTables> {
     let tables = db.tables().into_iter();
-    let tables: Vec<_> = tables.filter(|(_, table)| range::overlaps(&range, table)).collect();
+    let tables: Vec<_> = tables.filter(|(_, table)| affects(table, &range)).collect();
     let is_empty = range::is_empty(&range);
     let bytes = if is_empty { 0 } else { db.approximate_size(range::bounds(&range))? };
     Ok(RangeTables { range, tables, bytes })
@@ -142,17 +153,19 @@ struct TreeReport {
     tables: Vec<(Level, TableMeta)>,
     levels: Vec<LevelRow>,
     stats: Stats,
+    rules: Vec<Rule>,
     compression: &'static str,
     auto_compacts: bool,
 }
 
 impl TreeReport {
-    fn of(db: &Db) -> TreeReport {
+    fn of(db: &Db, rules: Vec<Rule>) -> TreeReport {
         let tables = db.tables();
         TreeReport {
             levels: levels_of(&tables),
             tables,
             stats: db.stats(),
+            rules,
             compression: db.compression_name(),
             auto_compacts: db.auto_compacts(),
         }
@@ -163,7 +176,11 @@ impl TreeReport {
             out.line("no SSTables; everything is in the WAL")?;
             return self.print_auto_compact(out);
         }
-        print_level_rows(&self.levels, &self.tables, out)?;
+        print_level_rows(&self.levels, &self.tables, &self.rules, out)?;
+        // The levels' own targets have a column.
+        for rule in self.rules.iter().filter(|rule| !matches!(rule, Rule::LevelSize { .. })) {
+            out.sentence("", &rules::describe(*rule))?;
+        }
         out.line("")?;
         if !within.tables.is_empty() {
             print_tables(&within.tables, out)?;
@@ -177,7 +194,7 @@ impl TreeReport {
         if self.compression != BottomCompression::default().name() {
             out.line(format_args!("compression of the bottom level: {}", self.compression))?;
         }
-        out.line(RAW_RATIO_LEGEND)?;
+        print_raw_ratio_legend(&total(&self.tables), out)?;
         self.print_amplification(out)?;
         self.print_work(out)?;
         self.print_auto_compact(out)
@@ -193,13 +210,24 @@ impl TreeReport {
     fn print_amplification(&self, out: &mut Output) -> CliResult<()> {
         let tables = plural(self.stats.read_amplification, "SSTable");
         out.line(format_args!("read amplification: at most {tables} per get"))?;
+
         let write = ratio(self.stats.write_amplification());
+        let written = size(self.written_bytes());
+        let flushed = size(self.stats.lifetime.user_bytes);
+        let operands = format!("{written} of SSTables written / {flushed} of data flushed");
+        out.sentence("", &format!("write amplification: {write} ({operands})"))?;
+
         let space = ratio(self.stats.space_amplification);
-        let meaning = "SSTable bytes written per byte of data flushed";
-        out.line(format_args!("write amplification: {write} ({meaning})"))?;
-        out.line(format_args!(
-            "space amplification: at most {space} (bytes stored per byte needed)"
-        ))
+        let stored = size(total(&self.tables).bytes);
+        let needed = size(self.stats.needed_bytes_estimate);
+        let operands = format!("{stored} stored / about {needed} needed; `beach du` measures it");
+        out.sentence("", &format!("space amplification: about {space} ({operands})"))
+    }
+
+    /// Returns the size of all SSTables that the store has ever written.
+    fn written_bytes(&self) -> u64 {
+        let life = &self.stats.lifetime;
+        life.flushed_bytes.saturating_add(life.compacted_bytes_out)
     }
 
     /// Prints the flushes and compactions over the store's lifetime, and the compaction debt.
@@ -221,7 +249,7 @@ impl TreeReport {
         )?;
         match self.stats.debt_bytes {
             0 => Ok(()),
-            debt => out.line(format_args!("compaction debt: {} to read", size(debt))),
+            debt => out.line(format_args!("compaction debt: about {} to read", size(debt))),
         }
     }
 
@@ -238,6 +266,9 @@ impl TreeReport {
             tombstones: all.tombstones,
             debt_bytes: self.stats.debt_bytes,
             ..costs: amplification(&self.stats),
+            written_table_bytes: self.written_bytes(),
+            flushed_user_bytes: self.stats.lifetime.user_bytes,
+            rules: &self.rules,
             compression: self.compression,
             auto_compact: self.auto_compacts,
             range_tables: of_range(within.tables.len() as u64),
@@ -250,17 +281,28 @@ impl TreeReport {
 fn print_level_rows(
     levels: &[LevelRow],
     tables: &[(Level, TableMeta)],
+    rules: &[Rule],
     out: &mut Output,
 ) -> CliResult<()> {
-    let header = "level\tSSTables\truns\tbytes\tof raw\tentries\ttombstones";
-    let mut rows: Vec<String> =
-        levels.iter().map(|it| level_row_text(&it.level.to_string(), it.sums, it.runs)).collect();
+    // Only the leveled strategy gives each level a target.
+    let has_targets = rules.iter().any(|rule| matches!(rule, Rule::LevelSize { .. }));
+    let target_cell = |text: &str| if has_targets { format!("\t{text}") } else { String::new() };
+    let header = format!(
+        "level\tSSTables\truns\tbytes{}\tof raw\tentries\ttombstones",
+        target_cell("target")
+    );
+
+    let mut rows = Vec::new();
+    for LevelRow { level, sums, runs, .. } in levels {
+        let target = target_of(*level, rules).map_or("-".to_owned(), size);
+        rows.push(level_row_text(&level.to_string(), *sums, *runs, &target_cell(&target)));
+    }
     if rows.len() > 1 {
         let runs = levels.iter().map(|level| level.runs).sum();
-        rows.push(level_row_text("all", total(tables), runs));
+        rows.push(level_row_text("all", total(tables), runs, &target_cell("-")));
     }
 
-    let room = out.width().map(|width| width.saturating_sub(numbers_width(header, &rows) + 2));
+    let room = out.width().map(|width| width.saturating_sub(numbers_width(&header, &rows) + 2));
     // The bar and the keys share the room. Keys that do not fit are left out, because the list of
     // SSTables has them too.
     let width = room.map_or(BAR_MAX, |room| (room / 2).clamp(BAR_MIN, BAR_MAX));
@@ -289,11 +331,18 @@ fn report_levels(levels: &[LevelRow], out: &mut Output) -> CliResult<()> {
     Ok(())
 }
 
-fn level_row_text(name: &str, level: LevelStats, runs: u64) -> String {
+fn target_of(wanted: Level, rules: &[Rule]) -> Option<u64> {
+    rules.iter().find_map(|rule| match *rule {
+        Rule::LevelSize { level, target, .. } if level == wanted => Some(target),
+        _ => None,
+    })
+}
+
+fn level_row_text(name: &str, level: LevelStats, runs: u64, target_cell: &str) -> String {
     let LevelStats { tables, entries, tombstones, .. } = level;
     let bytes = size(level.bytes);
     let density = density(level.bytes, level.raw_bytes);
-    format!("{name}\t{tables}\t{runs}\t{bytes}\t{density}\t{entries}\t{tombstones}")
+    format!("{name}\t{tables}\t{runs}\t{bytes}{target_cell}\t{density}\t{entries}\t{tombstones}")
 }
 
 fn keys(out: &Output, first: &[u8], last: &[u8]) -> String {
@@ -330,13 +379,13 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()
             max_seq: meta.max_seqno,
             smallest: &meta.smallest,
             largest: &meta.largest,
+            range_tombstones: tombstone_list(&meta.ranges.tombstones),
         ))?;
 
-        let TableMeta { number, entries, tombstones, min_seqno, max_seqno, .. } = meta;
+        let TableMeta { entries, tombstones, min_seqno, max_seqno, .. } = meta;
         let bytes = size(meta.size);
         let density = density(meta.size, meta.raw_bytes);
-        // LevelDB uses two file extensions for SSTables, so show none for a foreign store.
-        let name = format!("{number}{}", if out.source.engine.is_some() { "" } else { ".sst" });
+        let name = file_name(meta, out);
         let seqnos = format!("{min_seqno}..{max_seqno}");
         if is_pretty {
             rows.push(SstableRow {
@@ -355,7 +404,18 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()
             ));
         }
     }
-    if is_pretty { print_sstables(out, &rows).map(drop) } else { out.table(&table) }
+
+    if is_pretty {
+        print_sstables(out, &rows)?;
+    } else {
+        out.table(&table)?;
+    }
+    range_tombstones::print(tables, out)
+}
+
+/// LevelDB uses two file extensions for SSTables, so the name of a foreign one has none.
+fn file_name(table: &TableMeta, out: &Output) -> String {
+    format!("{}{}", table.number, if out.source.engine.is_some() { "" } else { ".sst" })
 }
 
 /// A summary of the SSTables in one level.

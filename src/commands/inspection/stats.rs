@@ -43,7 +43,8 @@ pub(crate) fn stats(
     let space = stats.space_amplification;
     table.row(format_args!("read amplification\t{}", stats.read_amplification));
     table.row(format_args!("write amplification\t{}", lsm::ratio(write)));
-    table.row(format_args!("space amplification max\t{}", lsm::ratio(space)));
+    table.row(format_args!("needed bytes estimate\t{}", size(stats.needed_bytes_estimate)));
+    table.row(format_args!("space amplification estimate\t{}", lsm::ratio(space)));
     let compression = db.compression_name();
     table.row(format_args!("compression\t{compression}"));
     let auto_compact = db.auto_compacts();
@@ -51,6 +52,7 @@ pub(crate) fn stats(
         table.row(format_args!("auto-compact\toff"));
     }
     out.table(&table)?;
+    out.line("The debt and the needed bytes are estimates; `beach du` measures the space.")?;
 
     let costs = amplification(&stats);
     out.end(Status::Done, fields!(..figures, ..costs, compression, auto_compact))
@@ -95,7 +97,8 @@ pub(crate) fn amplification(stats: &Stats) -> impl Serialize + use<> {
     fields!(
         read_amplification: stats.read_amplification,
         write_amplification: rounded(stats.write_amplification()),
-        space_amplification_max: rounded(stats.space_amplification),
+        space_amplification_estimate: rounded(stats.space_amplification),
+        needed_bytes_estimate: stats.needed_bytes_estimate,
     )
 }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use super::entry_counts;
 use crate::cli::args::RangeArgs;
 use crate::cli::{
     CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, range, size,
@@ -14,7 +15,7 @@ use crate::commands::rescue::undo_file;
 use crate::session::{self, Ending, IfMissing, Opening, Session, Writer};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs as _};
-use crate::{Db, Error, KeyInterval, LevelStats};
+use crate::{Db, DroppedEntries, Error, KeyInterval, LevelStats};
 
 /// How often the progress bar is updated and signals are checked.
 const TICK: Duration = Duration::from_millis(20);
@@ -37,10 +38,8 @@ impl Scope {
 struct Compacted {
     before: LevelStats,
     after: LevelStats,
-    /// The number of entries that were only in the WAL.
-    flushed: u64,
     /// The figures of [`crate::Stats::compaction_counters`].
-    counters: [u64; 6],
+    counters: [u64; 12],
     /// Whether the store still has the values of a recent delete.
     has_open_undo: bool,
 }
@@ -138,7 +137,7 @@ fn compact_locally(
     };
 
     let before = lsm::total(&db.tables());
-    let flushed = if scope.is_empty() { 0 } else { db.stats().memtable_entries };
+    let counters_before = db.stats().compaction_counters();
     if !scope.is_empty() {
         let work = || {
             if scope.erases_history {
@@ -151,8 +150,9 @@ fn compact_locally(
     }
 
     let after = lsm::total(&db.tables());
-    let counters = db.stats().compaction_counters().map(|(_, figure)| figure);
-    Ok(Compacted { before, after, flushed, counters, has_open_undo: db.undo_room().is_some() })
+    let counters_after = db.stats().compaction_counters();
+    let counters = std::array::from_fn(|at| counters_after[at].1 - counters_before[at].1);
+    Ok(Compacted { before, after, counters, has_open_undo: db.undo_room().is_some() })
 }
 
 /// Runs the compaction in the server that has the store open. The statistics include work that the
@@ -165,18 +165,11 @@ fn compact_via_server(
     session: &Session,
     out: &mut Output,
 ) -> CliResult<Compacted> {
-    let read_totals = |db: &Db| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
-    let (before, flushed) = session.native().read(out, read_totals)?;
+    let before = session.native().read(out, |db| Ok(lsm::total(&db.tables())))?;
     if scope.is_empty() {
         // The server would take an empty end for a missing one.
         let has_open_undo = server.has_open_undo()?;
-        return Ok(Compacted {
-            before,
-            after: before,
-            flushed: 0,
-            counters: [0; 6],
-            has_open_undo,
-        });
+        return Ok(Compacted { before, after: before, counters: [0; 12], has_open_undo });
     }
 
     let mut words = scope.range.as_ref().map_or(Vec::new(), |range| range_words(args, range));
@@ -191,7 +184,7 @@ fn compact_via_server(
         Err(CommandError::Disconnected(_)) => db.undo_room().is_some(),
         answer => answer?,
     };
-    Ok(Compacted { before, after: lsm::total(&db.tables()), flushed, counters, has_open_undo })
+    Ok(Compacted { before, after: lsm::total(&db.tables()), counters, has_open_undo })
 }
 
 /// Returns the arguments with which a server's request selects a range in the keyspace of `--in`.
@@ -248,21 +241,17 @@ fn estimated_input_bytes(db: &Db, range: &KeyInterval) -> u64 {
 
 /// Prints the tree's totals before and after, the work done, and the history that is left.
 fn print(compacted: &Compacted, retained_bytes: u64, out: &mut Output) -> CliResult<()> {
-    let Compacted { before, after, flushed, counters, has_open_undo } = compacted;
-    let [dropped_shadowed, dropped_tombstones, compactions, moves, read_bytes, written_bytes] =
-        *counters;
-    let flushed = *flushed;
+    let Compacted { before, after, counters, has_open_undo } = compacted;
+    let [_, tombstones, compactions, moves, read_bytes, written_bytes, flushed, ..] = *counters;
+    let [.., overwritten, deleted, expired, evicted, expired_to_tombstones] = *counters;
+    let dropped = DroppedEntries { overwritten, deleted, expired, evicted, tombstones };
 
     out.line(format_args!("before:  {}", describe_totals(before)))?;
     if flushed > 0 {
         out.line(format_args!("flushed: {} from the WAL", plural(flushed, "entry")))?;
     }
     out.line(format_args!("after:   {}", describe_totals(after)))?;
-    out.line(format_args!(
-        "dropped: {}, {}",
-        plural(dropped_shadowed, "older version"),
-        plural(dropped_tombstones, "tombstone")
-    ))?;
+    entry_counts::print_dropped(&dropped, expired_to_tombstones, out)?;
     let undo = if *has_open_undo { ", and the values of recent deletes" } else { "" };
     if retained_bytes > 0 || *has_open_undo {
         let retained = size(retained_bytes);
@@ -280,8 +269,7 @@ fn print(compacted: &Compacted, retained_bytes: u64, out: &mut Output) -> CliRes
         tables: after.tables,
         bytes: after.bytes,
         entries: after.entries,
-        dropped_shadowed,
-        dropped_tombstones,
+        ..counts: entry_counts::dropped_fields(&dropped, expired_to_tombstones),
         compactions,
         moves,
         read_bytes,

@@ -1,13 +1,21 @@
 //! `compact --step` and `compact --level`: run one compaction job, and explain it.
 
-use super::compact;
+use super::{compact, entry_counts};
 use crate::cli::args::RangeArgs;
 use crate::cli::{
     ByteString, CliResult, Output, ShutdownGuard, Status, TextTable, fields, plural, range, size,
 };
 use crate::commands::args::{Args, SingleJobArgs};
+use crate::commands::inspection::rules;
 use crate::session::{self, Ending, IfMissing, Opening, Session, Writer};
-use crate::{Action, Cause, JobReport, JobTable, KeyInterval, Level, Options};
+use crate::{Action, Cause, JobReport, JobTable, KeyInterval, Level, Options, Rule};
+
+/// What a store answers to the request for one job.
+enum Answer {
+    Job(Box<JobReport>),
+    /// These rules of the strategy apply to the tree.
+    NoJob(Vec<Rule>),
+}
 
 /// Runs or predicts the job, and prints it.
 pub(crate) fn run_single_job(
@@ -29,23 +37,28 @@ pub(crate) fn run_single_job(
     let names = session.native().read(out, |db| Ok(db.snapshot().keyspace_names()))?;
     out.data.keyspaces = names.unwrap_or_default();
     let is_empty = range.as_ref().is_some_and(range::is_empty);
-    let report = if is_empty { None } else { request(args, options, range, session, out)? };
+    let answer = if is_empty {
+        Answer::NoJob(Vec::new())
+    } else {
+        request(args, options, range, session, out)?
+    };
 
-    if let Some(report) = report {
-        return print(&report, out);
+    let rules = match answer {
+        Answer::Job(report) => return print(&report, out),
+        Answer::NoJob(rules) => rules,
+    };
+    if let Some(level) = options.level {
+        let place = if is_partial { " in that range" } else { "" };
+        out.line(format_args!("L{level} has no SSTable{place}, so nothing is merged"))?;
+        return out.end(Status::Done, fields!(jobs: 0));
     }
-    let summary = fields!(jobs: 0);
-    match options.level {
-        Some(level) => {
-            let place = if is_partial { " in that range" } else { "" };
-            out.line(format_args!("L{level} has no SSTable{place}, so nothing is merged"))?;
-            out.end(Status::Done, summary)
-        }
-        None => {
-            out.line("no compaction is due")?;
-            out.end(Status::Negative, summary)
-        }
+
+    let nearest = Rule::nearest(rules);
+    out.line("no compaction is due")?;
+    if let Some(rule) = nearest {
+        out.sentence("", &format!("nearest rule: {}", rules::describe(rule)))?;
     }
+    out.end(Status::Negative, fields!(jobs: 0, rule: nearest))
 }
 
 fn request(
@@ -54,13 +67,13 @@ fn request(
     range: Option<KeyInterval>,
     session: &Session,
     out: &mut Output,
-) -> CliResult<Option<JobReport>> {
+) -> CliResult<Answer> {
     // Without this option, the worker would go on with the jobs that this one makes due.
     let set = |options: Options| options.auto_compact(false);
     let opening = Opening::new(IfMissing::Fail).with_options(&set);
 
     let mut shutdown = None;
-    let report = session.write(opening, out, |writer, out| match writer {
+    let answer = session.write(opening, out, |writer, out| match writer {
         Writer::Local(db) => {
             let shutdown = shutdown.insert(ShutdownGuard::begin());
             session::check_keyspace(session, db, out)?;
@@ -72,7 +85,10 @@ fn request(
             };
             let level = options.level.map(Level);
             let work = || db.single_job(level, range::bounds(&range), options.dry_run);
-            Ok(compact::run(db, /* input_bytes */ None, &work, shutdown, out)?.flatten())
+            Ok(match compact::run(db, /* input_bytes */ None, &work, shutdown, out)?.flatten() {
+                Some(report) => Answer::Job(Box::new(report)),
+                None => Answer::NoJob(db.compaction_rules()),
+            })
         }
         #[cfg(all(feature = "server", unix))]
         Writer::Served(server) => {
@@ -83,7 +99,10 @@ fn request(
             }
             words.extend(level.as_ref().map(String::as_bytes));
             words.extend(range.iter().flat_map(|range| compact::range_words(args, range)));
-            server.compact_step(&words)
+            Ok(match server.compact_step(&words)? {
+                Some(report) => Answer::Job(report),
+                None => Answer::NoJob(server.compact_step(&[b"RULES"])?.unwrap_or_default()),
+            })
         }
     });
 
@@ -91,13 +110,11 @@ fn request(
     if let Some(shutdown) = shutdown {
         shutdown.check()?;
     }
-    report
+    answer
 }
 
 fn print(report: &JobReport, out: &mut Output) -> CliResult {
-    let JobReport {
-        job, cause, action, output_level, dropped_shadowed, dropped_tombstones, ..
-    } = *report;
+    let JobReport { job, cause, rule, action, output_level, expired_to_tombstones, .. } = *report;
     let name = job.map_or("next job".to_owned(), |job| format!("job {job}"));
     let inputs = plural(report.inputs.len() as u64, "SSTable");
     let what = match (action, output_level) {
@@ -106,7 +123,8 @@ fn print(report: &JobReport, out: &mut Output) -> CliResult {
         _ => format!("drop {inputs}"),
     };
     out.line(format_args!("{name}: {what}"))?;
-    out.line(format_args!("cause: {cause} ({})", explanation(cause)))?;
+    let why = rule.map_or_else(|| explanation(cause).to_owned(), rules::describe);
+    out.sentence("", &format!("cause: {cause} ({why})"))?;
 
     let mut table = TextTable::new("role\tSSTable\tlevel\tbytes\tentries\ttombstones\tkeys");
     for (role, tables) in [("input", &report.inputs), ("output", &report.outputs)] {
@@ -121,36 +139,24 @@ fn print(report: &JobReport, out: &mut Output) -> CliResult {
     }
     out.table(&table)?;
 
-    if job.is_some() {
-        let versions = plural(dropped_shadowed, "older version");
-        out.line(format_args!("dropped: {versions}, {}", plural(dropped_tombstones, "tombstone")))?;
+    let plan = fields!(jobs: 1, job, cause: <&str>::from(cause), rule, action, output_level);
+    if job.is_none() {
+        return out.end(Status::Done, plan);
     }
-    out.end(
-        Status::Done,
-        fields!(
-            jobs: 1,
-            job,
-            cause: <&str>::from(cause),
-            action,
-            output_level,
-            dropped_shadowed: job.map(|_| dropped_shadowed),
-            dropped_tombstones: job.map(|_| dropped_tombstones),
-        ),
-    )
+
+    entry_counts::print_dropped(&report.dropped, expired_to_tombstones, out)?;
+    entry_counts::print_kept(&report.kept, out)?;
+    let dropped = entry_counts::dropped_fields(&report.dropped, expired_to_tombstones);
+    let kept = entry_counts::kept_fields(&report.kept);
+    out.end(Status::Done, fields!(..plan, ..dropped, ..kept))
 }
 
+/// Explains a cause that comes without figures.
 fn explanation(cause: Cause) -> &'static str {
     match cause {
-        Cause::Runs => "L0 has enough sorted runs for a merge",
-        Cause::LevelFull(_) => "the level is larger than its target size",
-        Cause::Tombstones => "many of these tombstones have nothing left to hide",
-        Cause::Manual => "you asked for it",
-        Cause::Expired => "many of these values have expired",
-        Cause::Deleted => "much of this data is deleted or overwritten",
-        Cause::SmallTables => "the level has many small adjacent SSTables",
+        Cause::Deleted => "range deletes have left no entry that a read needs",
         Cause::Recompression => "the bottom level has another compression",
         Cause::NoOverlap => "no older data lies in the way",
-        Cause::TooManyLevels => "a store of this size needs fewer sorted runs",
-        Cause::UpperLevelsFull => "they hold too much in relation to L6",
+        _ => "you asked for it",
     }
 }

@@ -5,8 +5,6 @@
 
 use std::sync::Arc;
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
-
 use super::garbage::Surveyor;
 use super::picker::KeySpan;
 use super::picker::delete_only::has_range_garbage;
@@ -91,8 +89,8 @@ impl Suspect<'_> {
     }
 }
 
-/// Returns the SSTables that look dense, and then the other suspects. Their order is random, so that
-/// repeated searches reach all of them.
+/// Returns the SSTables that look dense, and then the other suspects. Each write changes their order, so
+/// that repeated searches reach all of them.
 fn suspects<'a>(
     surveyor: &Surveyor<'a>,
     shape: &TreeShape<'_>,
@@ -121,8 +119,8 @@ fn suspects<'a>(
         }
     }
 
-    let random = |table: &TableMeta| xxh3_64_with_seed(&table.id.0.to_le_bytes(), now_ms);
-    suspects.sort_by_key(|suspect| (!suspect.looks_dense, random(&suspect.file.meta)));
+    suspects
+        .sort_by_key(|suspect| (!suspect.looks_dense, surveyor.random(suspect.file.meta.number.0)));
     suspects
 }
 

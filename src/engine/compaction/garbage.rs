@@ -25,6 +25,8 @@ use crate::types::{Level, SeqNo, ValueKind};
 /// The state of a store that a survey examines.
 pub(crate) struct Surveyor<'a> {
     pub(crate) superversion: &'a SuperVersion,
+    /// The store's last write.
+    pub(crate) seqno: SeqNo,
     pub(crate) horizon: &'a ReaderHorizon,
     pub(crate) limits: &'a PickerInputs,
     /// This is set on a full disk, where jobs apply these deletes too.
@@ -32,6 +34,21 @@ pub(crate) struct Surveyor<'a> {
 }
 
 impl Surveyor<'_> {
+    /// Returns a number that looks random, but depends only on the store's state and on `value`. The
+    /// same state therefore gives the same sample and the same job. Each write gives a new sample.
+    pub(super) fn random(&self, value: u64) -> u64 {
+        xxh3_64_with_seed(&value.to_le_bytes(), self.seqno.0)
+    }
+
+    /// Chooses one byte in every `step` bytes of an SSTable's data blocks.
+    fn random_offsets(&self, table: &TableMeta, step: u64) -> Vec<u64> {
+        let seed = self.random(table.number.0);
+        let random = |part: u64| xxh3_64_with_seed(&part.to_le_bytes(), seed);
+        let parts = 0..table.data_size().div_ceil(step);
+        let offsets = parts.map(|part| part * step + random(part) % step);
+        offsets.filter(|offset| *offset < table.data_size()).collect()
+    }
+
     /// Looks at one random byte in every `step_of` bytes of each SSTable. A block is thus chosen in
     /// proportion to its size, so a few large values among many small ones are not overlooked.
     pub(crate) fn survey(&self, step_of: impl Fn(&TableMeta) -> u64) -> Result<Survey> {
@@ -41,7 +58,7 @@ impl Surveyor<'_> {
         for (level, files) in (0u8..).map(Level).zip(&version.levels) {
             for file in files.iter() {
                 let step = step_of(&file.meta).max(1);
-                let offsets = random_offsets(&file.meta, step, survey.now_ms);
+                let offsets = self.random_offsets(&file.meta, step);
                 if offsets.is_empty() {
                     continue;
                 }
@@ -67,7 +84,7 @@ impl Surveyor<'_> {
         step: u64,
     ) -> Result<Option<TableSample>> {
         let step = step.max(1);
-        let offsets = random_offsets(&file.meta, step, self.horizon.now_ms());
+        let offsets = self.random_offsets(&file.meta, step);
         Ok(none_if_corrupt(self.sample(shape, level, file, &offsets, step))?.flatten())
     }
 
@@ -132,13 +149,6 @@ impl Surveyor<'_> {
     }
 }
 
-fn random_offsets(table: &TableMeta, step: u64, seed: u64) -> Vec<u64> {
-    let random = |part: u64| xxh3_64_with_seed(&part.to_le_bytes(), table.id.0 ^ seed);
-    let parts = 0..table.data_size().div_ceil(step);
-    let offsets = parts.map(|part| part * step + random(part) % step);
-    offsets.filter(|offset| *offset < table.data_size()).collect()
-}
-
 /// Sorts the sampled entries of one SSTable into the fields of a [`TableSample`].
 struct Sampler<'a> {
     surveyor: &'a Surveyor<'a>,
@@ -169,7 +179,7 @@ impl Sampler<'_> {
         }
 
         // A tombstone stays while it hides an older version. An expired value becomes a tombstone.
-        let stays = self.own.versions(entry.key)?.iter().any(|other| *other < seqno)
+        let stays = self.own.versions(entry.key)?.iter().any(|other| other.seqno() < seqno)
             || self.neighbours.has_older(entry.key)?;
         let freed = if stays { entry.value_bytes } else { entry.bytes };
         self.sample.needed_tombstones += entry.bytes - freed;
@@ -222,10 +232,10 @@ impl Sampler<'_> {
             self.sample.is_held |= ranges.hide_version(key, seqno, &[]);
         }
 
-        let own_versions = self.own.versions(key)?.iter().copied();
+        let own_versions = self.own.versions(key)?.iter().map(|other| other.seqno());
         let newer = match own_versions.filter(|other| *other > seqno).min() {
             Some(newer) => Some(newer),
-            None => self.neighbours.next_newer(key)?,
+            None => self.neighbours.next_newer(key)?.map(|newer| newer.seqno()),
         };
         Ok(self.is_hidden_by(seqno, newer))
     }

@@ -8,8 +8,9 @@ use crate::engine::tree::table_cache::TableFile;
 use crate::engine::tree::version::Version;
 use crate::error::Result;
 use crate::format::edit::AppliedDeletes;
+use crate::format::key::Trailer;
 use crate::table::VersionLookup;
-use crate::types::{FileNumber, Level, SeqNo};
+use crate::types::{FileNumber, Level, SeqNo, ValueKind};
 
 /// The data that reads search before and after an SSTable. Keys must be looked up in ascending
 /// order.
@@ -43,10 +44,11 @@ impl<'a> Neighbours<'a> {
         }
     }
 
-    /// Returns the sequence number of the first write that replaced the SSTable's versions of a key.
-    pub(crate) fn next_newer(&mut self, user_key: &[u8]) -> Result<Option<SeqNo>> {
-        let in_tables = self.newer.versions(user_key)?.iter().min().copied();
-        Ok(in_tables.or_else(|| self.unflushed?.newest(user_key)))
+    /// Returns the first write that replaced the SSTable's versions of a key.
+    pub(crate) fn next_newer(&mut self, user_key: &[u8]) -> Result<Option<Trailer>> {
+        let in_tables = self.newer.versions(user_key)?.iter().copied().min_by_key(|it| it.seqno());
+        let unflushed = || Some(Trailer::new(self.unflushed?.newest(user_key)?, ValueKind::Delete));
+        Ok(in_tables.or_else(unflushed))
     }
 
     /// Whether an older SSTable has a version of a key.
@@ -60,7 +62,7 @@ pub(crate) struct SortedRuns<'a> {
     runs: Vec<RunLookup<'a>>,
     /// The key that was looked up last. `versions` is its result.
     key: Option<Vec<u8>>,
-    versions: Vec<SeqNo>,
+    versions: Vec<Trailer>,
 }
 
 impl<'a> SortedRuns<'a> {
@@ -69,8 +71,8 @@ impl<'a> SortedRuns<'a> {
         SortedRuns { runs, key: None, versions: Vec::new() }
     }
 
-    /// Returns the sequence numbers of a key's values and point tombstones.
-    pub(crate) fn versions(&mut self, user_key: &[u8]) -> Result<&[SeqNo]> {
+    /// Returns the trailers of a key's values and point tombstones.
+    pub(crate) fn versions(&mut self, user_key: &[u8]) -> Result<&[Trailer]> {
         if self.key.as_deref() != Some(user_key) {
             user_key.clone_into(self.key.get_or_insert_default());
             self.versions.clear();
@@ -90,7 +92,7 @@ struct RunLookup<'a> {
 }
 
 impl RunLookup<'_> {
-    fn find(&mut self, user_key: &[u8], versions: &mut Vec<SeqNo>) -> Result<()> {
+    fn find(&mut self, user_key: &[u8], versions: &mut Vec<Trailer>) -> Result<()> {
         let passed = self.tables.partition_point(|file| *file.meta.largest.user < *user_key);
         if passed > 0 {
             self.tables = &self.tables[passed..];

@@ -11,6 +11,7 @@ mod hybrid;
 mod leveled;
 pub(super) mod manual;
 pub(crate) mod reclaim;
+pub(crate) mod rule;
 mod slice;
 mod small_tables;
 #[cfg(test)]
@@ -53,6 +54,21 @@ pub(crate) fn pick(
         Strategy::SizeTiered => tiered::pick(shape),
         Strategy::Fifo { size_max } => fifo::pick(shape, size_max),
     })
+}
+
+/// Returns the strategy's rules that apply to this tree, whether or not they fire.
+#[cfg(feature = "cli")]
+pub(crate) fn rules(
+    strategy: Strategy,
+    shape: &TreeShape<'_>,
+    limits: &PickerInputs,
+) -> Vec<rule::Rule> {
+    match strategy {
+        Strategy::Hybrid => hybrid::rules(shape, limits),
+        Strategy::Leveled => leveled::rules(shape, limits),
+        Strategy::SizeTiered => Vec::from_iter(tiered::nearest_rule(shape)),
+        Strategy::Fifo { size_max } => vec![fifo::size_rule(shape, size_max)],
+    }
 }
 
 /// Returns the size of the SSTables that a job merges. A move or a drop merges none.

@@ -320,7 +320,8 @@ impl CheckpointBuilder<'_> {
             filter: None,
             split_keys: &[],
         };
-        Ok(output.write(&self.files)?.pop())
+        let (mut tables, _) = output.write(&self.files)?;
+        Ok(tables.pop())
     }
 
     /// Writes a batch to an SSTable of its own, with the sequence numbers that follow `seqno`.

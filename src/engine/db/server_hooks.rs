@@ -96,7 +96,8 @@ impl Db {
 
     /// The number of expired values that this handle's compactions have removed.
     pub(crate) fn expired_count(&self) -> u64 {
-        self.reader.counters.expired.get()
+        let counts = *self.reader.counters.entries.lock();
+        counts.dropped.expired + counts.expired_to_tombstones
     }
 
     /// Whether much data expires between the store's time and `until_ms`, so that advancing the time

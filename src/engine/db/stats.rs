@@ -4,30 +4,18 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use super::Db;
+use super::space_estimate::needed_bytes;
+#[cfg(feature = "cli")]
+use crate::engine::compaction::{Rule, picker};
 use crate::engine::read::reader::StoreReader;
 use crate::engine::stats::Stats;
-use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
-use crate::engine::tree::version::Tables;
 use crate::engine::write::writer::StoreWriter;
 use crate::error::Result;
 use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, KeyBounds};
-use crate::format::range_tombstone::RangeTombstones;
 use crate::format::table::TableMeta;
-use crate::types::{Level, SeqNo};
-
-/// The maximum number of deleted ranges that the space amplification estimate examines. The limit
-/// applies separately to each memtable, and once to all SSTables together.
-const SPANS_MAX: usize = 100;
-
-/// A copy of a key range that a range tombstone deletes.
-struct DeletedRange {
-    from: Vec<u8>,
-    /// The exclusive end; empty if the range has no end.
-    to: Vec<u8>,
-    seqno: SeqNo,
-}
+use crate::types::Level;
 
 /// # Statistics
 impl Db {
@@ -82,6 +70,14 @@ impl Db {
         tables
     }
 
+    /// Returns the rules by which the strategy starts a job, with the figures of the current tree.
+    #[cfg(feature = "cli")]
+    pub(crate) fn compaction_rules(&self) -> Vec<Rule> {
+        let superversion = self.reader.superversion.load_full();
+        let strategy = self.reader.options.compaction_strategy();
+        picker::rules(strategy, &superversion.version.shape(), &self.reader.picker_inputs())
+    }
+
     /// Free and total space, in bytes, of the file system that holds the store, if the system reports them.
     #[must_use]
     pub fn disk_space(&self) -> Option<(u64, u64)> {
@@ -106,6 +102,9 @@ impl Db {
 impl StoreReader {
     fn stats(&self) -> Stats {
         let superversion = self.superversion.load();
+        let counts = *self.counters.entries.lock();
+        let stored = superversion.version.size() as f64;
+        let needed = needed_bytes(&superversion);
         let mut stats = Stats {
             last_seqno: self.seqno_of(&superversion),
             immutable_memtables: superversion.immutables.len() as u64,
@@ -121,12 +120,16 @@ impl StoreReader {
             moves: self.counters.moves.get(),
             compacted_bytes_in: self.counters.compacted_bytes_in.get(),
             compacted_bytes_out: self.counters.compacted_bytes_out.get(),
-            dropped_shadowed: self.counters.dropped_shadowed.get(),
-            dropped_tombstones: self.counters.dropped_tombstones.get(),
+            dropped_shadowed: counts.dropped.values(),
+            dropped_tombstones: counts.dropped.tombstones,
+            dropped: counts.dropped,
+            expired_to_tombstones: counts.expired_to_tombstones,
+            flushed_entries: self.counters.flushed_entries.get(),
             blocks_copied: self.counters.blocks_copied.get(),
             debt_bytes: self.debt(&superversion.version).bytes,
             read_amplification: superversion.version.runs().len() as u64,
-            space_amplification: self.space_amplification(&superversion),
+            space_amplification: needed.map(|it| stored / (it as f64).max(stored / 1000.0)),
+            needed_bytes_estimate: needed.unwrap_or(0),
             background_errors: self.counters.background_errors.get()
                 + self.counters.warm_up_errors.get(),
             lifetime: *self.lifetime.lock(),
@@ -151,47 +154,6 @@ impl StoreReader {
         stats.snapshots = snapshots as u64;
         stats.oldest_snapshot = oldest;
         stats
-    }
-
-    fn space_amplification(&self, superversion: &SuperVersion) -> Option<f64> {
-        let version = &superversion.version;
-        let size = |run: &Tables| run.iter().map(|file| file.meta.size).sum::<u64>();
-        let largest = version.runs().iter().max_by_key(|run| size(run))?;
-        let all = version.tables().map(|file| file.meta.size).sum::<u64>() as f64;
-
-        // Assume that each tombstone deletes one entry of the largest run.
-        let entries = largest.iter().map(|file| file.meta.entries).sum::<u64>().max(1);
-        let tombstones = version.tables().map(|file| file.meta.tombstones).sum::<u64>();
-        let kept_share = entries.saturating_sub(tombstones) as f64 / entries as f64;
-
-        // Copy the ranges, so that the memtable's lock is not held while an SSTable's index is
-        // read. Writers wait for that lock.
-        let copied = |ranges: &RangeTombstones| {
-            let mut copies = Vec::new();
-            for span in ranges.spans().take(SPANS_MAX) {
-                copies.push(DeletedRange {
-                    from: span.from.to_vec(),
-                    to: span.to.to_vec(),
-                    seqno: span.seqno,
-                });
-            }
-            copies
-        };
-        let mut spans = version.ranges().map(copied).unwrap_or_default();
-        for ranges in superversion.memtables().filter_map(|memtable| memtable.ranges()) {
-            spans.extend(copied(&ranges.read()));
-        }
-
-        let mut deleted = 0;
-        for DeletedRange { from, to, seqno } in &spans {
-            let to = (!to.is_empty()).then_some(&to[..]);
-            let older = largest.iter().filter(|file| file.meta.max_seqno < *seqno);
-            // Ignore an unreadable SSTable here. Reads of that SSTable report the error.
-            deleted += size_between(older, Some(from), to).unwrap_or(0);
-        }
-
-        let live_bytes = size(largest).saturating_sub(deleted) as f64 * kept_share;
-        Some(all / live_bytes.max(all / 1000.0))
     }
 }
 

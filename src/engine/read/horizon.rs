@@ -13,6 +13,8 @@ pub(crate) struct ReaderHorizon {
     readers: Vec<ReadPoint>,
     /// For each reader, the earliest time of that reader and of all that follow it.
     earliest_ms: Vec<u64>,
+    /// The readers that stand for the undo of a range delete, ascending.
+    undo: Vec<SeqNo>,
     now_ms: u64,
 }
 
@@ -23,7 +25,18 @@ impl ReaderHorizon {
         for index in (1..earliest_ms.len()).rev() {
             earliest_ms[index - 1] = earliest_ms[index - 1].min(earliest_ms[index]);
         }
-        ReaderHorizon { readers, earliest_ms, now_ms }
+        ReaderHorizon { readers, earliest_ms, undo: Vec::new(), now_ms }
+    }
+
+    /// Marks the readers at these sequence numbers as undo points.
+    pub(crate) fn with_undo(self, undo: &[SeqNo]) -> ReaderHorizon {
+        ReaderHorizon { undo: undo.to_vec(), ..self }
+    }
+
+    /// Whether the oldest reader that sees the version at `seqno` is an undo point.
+    pub(crate) fn is_seen_first_by_undo(&self, seqno: SeqNo) -> bool {
+        let first_reader = self.readers.get(self.first_to_see(seqno));
+        first_reader.is_some_and(|reader| self.undo.contains(&reader.seqno))
     }
 
     /// Values that expired by this time are absent for all future reads, even after a crash.
@@ -49,11 +62,13 @@ impl ReaderHorizon {
     /// Whether an entry is a value that has expired for every reader.
     #[inline]
     pub(crate) fn is_expired(&self, trailer: Trailer, value: &[u8]) -> bool {
-        if trailer.kind() != Some(ValueKind::PutWith) {
-            return false;
-        }
-        let (attributes, _) = Attributes::of(ValueKind::PutWith, value);
-        attributes.is_expired(self.expired_by(trailer.seqno()))
+        has_expired_by(trailer, value, || self.expired_by(trailer.seqno()))
+    }
+
+    /// Whether an entry is a value that has expired for new reads. A snapshot may still see it.
+    #[inline]
+    pub(crate) fn is_expired_now(&self, trailer: Trailer, value: &[u8]) -> bool {
+        has_expired_by(trailer, value, || self.now_ms)
     }
 
     /// Whether a write at `newer` hides the version at `seqno` from every reader.
@@ -73,6 +88,15 @@ impl ReaderHorizon {
     fn first_to_see(&self, seqno: SeqNo) -> usize {
         self.readers.partition_point(|reader| reader.seqno < seqno)
     }
+}
+
+#[inline]
+fn has_expired_by(trailer: Trailer, value: &[u8], time_ms: impl FnOnce() -> u64) -> bool {
+    if trailer.kind() != Some(ValueKind::PutWith) {
+        return false;
+    }
+    let (attributes, _) = Attributes::of(ValueKind::PutWith, value);
+    attributes.is_expired(time_ms())
 }
 
 #[cfg(test)]

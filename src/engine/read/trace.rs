@@ -29,7 +29,8 @@ use crate::types::{FileNumber, Level, SeqNo, ValueKind};
 pub struct Trace {
     /// The last sequence number that the read sees.
     pub seqno: SeqNo,
-    /// The memtables and SSTables that the read searched or skipped.
+    /// The memtables and SSTables that the read searched or skipped. If a range tombstone hides the
+    /// version that was found, one more step names the place of that tombstone.
     pub steps: Vec<TraceStep>,
     /// The sequence number of the range tombstone that hides the version found.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,7 +96,7 @@ pub enum TraceOutcome {
     FalsePositive,
     /// The search found no version of the key that is visible to the read.
     Absent,
-    /// A version was found, and the read ended.
+    /// A version was found, and the search ended.
     Found {
         /// Its sequence number.
         seqno: SeqNo,
@@ -247,6 +248,34 @@ fn skipped_step(place: TracePlace) -> TraceStep {
     TraceStep { place, outcome, block: None, bytes_read: 0, was_opened: false, ns: 0 }
 }
 
+/// Returns the step for the range tombstone at `seqno` that covers `key`. The store keeps all range
+/// tombstones in memory, so this step reads nothing.
+fn range_tombstone_step(
+    superversion: &SuperVersion,
+    key: &[u8],
+    seqno: SeqNo,
+) -> Option<TraceStep> {
+    let mut memtables = superversion.memtables();
+    let memtable = memtables.position(|it| it.range_delete_of(key, seqno) == Some(seqno));
+    let holds_it = |file: &TableFile| {
+        file.meta.ranges.tombstones.iter().any(|it| it.seqno == seqno && it.touches(key, key))
+    };
+    let place = memtable.map(memtable_place).or_else(|| {
+        let mut levels = (0u8..).map(Level).zip(&superversion.version.levels);
+        levels.find_map(|(level, files)| {
+            Some(table_place(level, files.iter().find(|it| holds_it(it))?))
+        })
+    })?;
+
+    let outcome = found(Trailer::new(seqno, ValueKind::DeleteRange), 0);
+    Some(TraceStep { outcome, ..skipped_step(place) })
+}
+
+/// Returns the place of a memtable. The active memtable has the number 0.
+fn memtable_place(number: usize) -> TracePlace {
+    number.checked_sub(1).map_or(TracePlace::Memtable, TracePlace::Immutable)
+}
+
 fn table_place(level: Level, file: &TableFile) -> TracePlace {
     TracePlace::Table { level, number: file.meta.number, path: file.path() }
 }
@@ -264,10 +293,7 @@ impl<W: Fn(u64) -> bool> ReadObserver for Tracer<'_, W> {
             Some((trailer, value)) => found(*trailer, value.len()),
             None => TraceOutcome::Absent,
         };
-        let place = match self.memtables {
-            0 => TracePlace::Memtable,
-            number => TracePlace::Immutable(number - 1),
-        };
+        let place = memtable_place(self.memtables);
         self.memtables += 1;
         let ns = self.lap(false);
         self.steps.push((None, TraceStep { outcome, ns, ..skipped_step(place) }));
@@ -294,7 +320,7 @@ impl<W: Fn(u64) -> bool> ReadObserver for Tracer<'_, W> {
             return;
         }
 
-        let steps = self.all_steps(superversion);
+        let mut steps = self.all_steps(superversion);
         let newest = superversion.covering_tombstone(key, seqno, |covered| covered.seqno);
         let deleted_by = match steps.last().map(|step| step.outcome) {
             Some(TraceOutcome::Found { seqno: version, .. }) => {
@@ -302,6 +328,7 @@ impl<W: Fn(u64) -> bool> ReadObserver for Tracer<'_, W> {
             }
             _ => None,
         };
+        steps.extend(deleted_by.and_then(|seqno| range_tombstone_step(superversion, key, seqno)));
         self.trace = Some(Trace { seqno, steps, deleted_by, ns });
     }
 }

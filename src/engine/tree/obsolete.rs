@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::table_cache::{TableCache, TableFile};
 use crate::format::filename;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::vfs::Vfs;
 
@@ -43,7 +44,11 @@ pub(crate) fn rename_obsolete(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) 
     for (index, table) in tables.iter().enumerate() {
         // An expired value hides the older versions of its key, as a tombstone does.
         let may_delete = table.tombstones > 0 || table.has_ttls();
-        let deletes_from = |older: &&TableMeta| may_delete && older.overlaps(table);
+        let deletes_from = |older: &&TableMeta| {
+            let mut ranges = table.ranges.tombstones.iter();
+            (may_delete && older.overlaps(table))
+                || ranges.any(|it| it.touches(&older.smallest.user, &older.largest.user))
+        };
         if unsynced.iter().any(deletes_from) {
             if vfs.sync_dir(dir).is_err() {
                 return index;
@@ -59,4 +64,30 @@ pub(crate) fn rename_obsolete(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) 
         unsynced.push(table);
     }
     tables.len()
+}
+
+/// Returns a test for the SSTables that may still have their names when the input that holds a range
+/// tombstone has lost its own. A repair would bring their deleted entries back, so the job's output
+/// needs the tombstone if it reaches one of them. `inputs` must be sorted newest first.
+pub(crate) fn outlasts_holder<'a>(
+    inputs: &'a [Arc<TableFile>],
+    tombstone: &RangeTombstone,
+) -> impl Fn(&TableMeta) -> bool + use<'a> {
+    let holder = inputs.iter().position(|file| holds(&file.meta, tombstone));
+    let retired_first = holder.map_or(&[][..], |holder| &inputs[holder..]);
+
+    move |table| {
+        let Some((holder, older)) = retired_first.split_first() else { return true };
+        // After a crash, the next open renames the inputs in the order of their newest entries.
+        let goes_first = table.max_seqno < holder.meta.max_seqno
+            && older.iter().any(|file| file.meta.number == table.number);
+        table.number != holder.meta.number && !goes_first
+    }
+}
+
+fn holds(table: &TableMeta, tombstone: &RangeTombstone) -> bool {
+    let all = &table.ranges.tombstones;
+    let first = all.partition_point(|other| other.from < tombstone.from);
+    let mut with_this_start = all[first..].iter().take_while(|other| other.from == tombstone.from);
+    with_this_start.any(|other| other.seqno == tombstone.seqno)
 }

@@ -210,14 +210,21 @@ impl Version {
     /// Returns whether a range tombstone still deletes something: whether it overlaps an older
     /// SSTable that may still contain the deleted entries.
     ///
-    /// The compaction that removes those entries still writes the tombstone to its output, for the
+    /// An automatic compaction that removes those entries still writes the tombstone to its output, for the
     /// sake of repair. A crash could remove the input that holds the tombstone, but leave an input
     /// with deleted entries under its original name. If the output lacked the tombstone, a repair
     /// without the manifest would bring those entries back.
     pub(crate) fn is_needed(&self, tombstone: &RangeTombstone) -> bool {
-        let is_older = |table: &TableMeta| {
-            table.min_seqno < tombstone.seqno && table.ranges.applied_upto < tombstone.seqno
-        };
+        self.is_needed_by(tombstone, |_| true)
+    }
+
+    /// Like [`Version::is_needed`], but considers only the SSTables that `counts` selects.
+    pub(crate) fn is_needed_by(
+        &self,
+        tombstone: &RangeTombstone,
+        counts: impl Fn(&TableMeta) -> bool,
+    ) -> bool {
+        let is_older = |table: &TableMeta| predates(table, tombstone.seqno) && counts(table);
         let touches =
             |table: &TableMeta| tombstone.touches(&table.smallest.user, &table.largest.user);
 
@@ -293,6 +300,11 @@ fn gap(run: &[Arc<TableFile>], table: &TableFile) -> Option<usize> {
     let index = run.partition_point(|other| other.meta.largest.user < table.meta.smallest.user);
     let fits = run.get(index).is_none_or(|next| table.meta.largest.user < next.meta.smallest.user);
     fits.then_some(index)
+}
+
+/// Whether an SSTable may have entries to which the range tombstone at `seqno` has not been applied.
+pub(crate) fn predates(table: &TableMeta, seqno: SeqNo) -> bool {
+    table.min_seqno < seqno && table.ranges.applied_upto < seqno
 }
 
 #[cfg(test)]

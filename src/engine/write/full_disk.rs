@@ -294,6 +294,7 @@ impl StoreWriter {
         let began_us = self.reader.files.runtime.monotonic_us();
         let surveyor = Surveyor {
             superversion: &self.reader.superversion.load_full(),
+            seqno: self.reader.visible_seqno(),
             horizon: &self.reader.horizon(),
             limits: &self.reader.picker_inputs(),
             unflushed: Some(unflushed),

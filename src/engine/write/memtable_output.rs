@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use super::full_disk::FullDiskFilter;
+use crate::engine::compaction::entry_counts::EntryCounts;
 use crate::engine::compaction::output_splitter::SplitKeys;
 use crate::engine::memtable::Memtable;
 use crate::engine::tree::files::FileManager;
@@ -33,8 +34,9 @@ pub(crate) struct MemtableOutput<'a> {
 }
 
 impl MemtableOutput<'_> {
-    /// Writes the SSTables, gives them their final names, and returns them in key order.
-    pub(crate) fn write(&self, files: &FileManager) -> Result<Vec<TableMeta>> {
+    /// Writes the SSTables, gives them their final names, and returns them in key order. Also returns
+    /// what happened to the entries that they lack.
+    pub(crate) fn write(&self, files: &FileManager) -> Result<(Vec<TableMeta>, EntryCounts)> {
         let mut output = OutputWriter {
             files,
             plan: self,
@@ -45,13 +47,14 @@ impl MemtableOutput<'_> {
             named_count: 0,
             writer: None,
             finished: Vec::new(),
+            counts: EntryCounts::default(),
         };
         if let Err(error) = output.write() {
             // If this fails too, the next open removes the files.
             let _ = output.remove_files();
             return Err(error);
         }
-        Ok(output.finished)
+        Ok((output.finished, output.counts))
     }
 }
 
@@ -70,6 +73,7 @@ struct OutputWriter<'a> {
     /// The current SSTable. Its file is created for the first entry that is kept.
     writer: Option<TableWriter>,
     finished: Vec<TableMeta>,
+    counts: EntryCounts,
 }
 
 impl OutputWriter<'_> {
@@ -120,10 +124,10 @@ impl OutputWriter<'_> {
         let mut entries = self.plan.memtable.iter();
         entries.first();
 
-        // The key and sequence number of the previous entry. If the current entry has the same
+        // The key and trailer of the previous entry. If the current entry has the same
         // key, the previous entry is a newer version of it.
         let mut previous_key = Vec::new();
-        let mut previous_seqno = None;
+        let mut previous: Option<Trailer> = None;
         loop {
             let entry = entries.valid().then(|| entries.key());
             let comes_first = |tombstone: &RangeTombstone| {
@@ -139,11 +143,16 @@ impl OutputWriter<'_> {
             // Rule 13: a version is kept if it is the newest version that some reader sees.
             let seqno = trailer.seqno();
             let is_same_key = previous_key == user_key;
-            let is_hidden =
-                is_same_key && previous_seqno.is_some_and(|newer| self.is_hidden_by(seqno, newer));
+            let newer = previous.filter(|_| is_same_key);
             let is_deleted =
                 |ranges: &RangeTombstones| ranges.hide_version(user_key, seqno, self.plan.readers);
-            if !is_hidden && !ranges.as_deref().is_some_and(is_deleted) {
+            if ranges.as_deref().is_some_and(is_deleted) {
+                self.counts.dropped.count_hidden(trailer, /* by_delete */ true);
+            } else if let Some(newer) = newer.filter(|it| self.is_hidden_by(seqno, it.seqno())) {
+                let is_in_range =
+                    ranges.as_ref().is_some_and(|it| it.hide_version(user_key, seqno, &[]));
+                self.counts.dropped.count_hidden(trailer, is_in_range || newer.is_tombstone());
+            } else {
                 self.add_version(user_key, trailer, entries.value())?;
             }
 
@@ -151,7 +160,7 @@ impl OutputWriter<'_> {
                 previous_key.clear();
                 previous_key.extend_from_slice(user_key);
             }
-            previous_seqno = Some(seqno);
+            previous = Some(trailer);
             entries.next();
         }
     }
@@ -170,8 +179,12 @@ impl OutputWriter<'_> {
     #[inline]
     fn add_version(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         match self.plan.filter {
-            Some(filter) if filter.is_deleted(user_key, trailer) => Ok(()),
+            Some(filter) if filter.is_deleted(user_key, trailer) => {
+                self.counts.dropped.count_hidden(trailer, /* by_delete */ true);
+                Ok(())
+            }
             Some(filter) if filter.horizon.is_expired(trailer, value) => {
+                self.counts.expired_to_tombstones += 1;
                 self.add(user_key, Trailer::new(trailer.seqno(), ValueKind::Delete), &[])
             }
             _ => self.add(user_key, trailer, value),

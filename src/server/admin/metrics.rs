@@ -294,11 +294,11 @@ fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
     let how_long = stalls.map(|(reason, (_, us))| (reason, us as f64 / SECOND));
     out.labelled("beachdb_write_stall_seconds_total", "How long they waited.", "reason", how_long);
 
-    let help = "Bytes that compactions still have to read to catch up.";
+    let help = "Estimated bytes that compactions still have to read to catch up.";
     out.metric("beachdb_compaction_debt_bytes", help, stats.debt_bytes as f64);
     let help = "Sorted runs that one read may have to check.";
     out.metric("beachdb_read_amplification", help, stats.read_amplification as f64);
-    let help = "Estimated bytes of SSTables for each byte of live data.";
+    let help = "Estimated bytes of SSTables for each byte of live data. `beach du` measures it.";
     out.metric("beachdb_space_amplification", help, stats.space_amplification.unwrap_or(1.0));
     let help = "Bytes of SSTables written for each byte of keys and values.";
     out.metric("beachdb_write_amplification", help, stats.write_amplification().unwrap_or(1.0));

@@ -203,6 +203,12 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
         seen.extend(fields("lsm", &other.run(["lsm", "--json"]).expect(0)));
         let merged = other.run(["compact", "--level", "0", "--json"]).expect(0);
         seen.extend(fields("compact-step", &merged));
+
+        other.run(["del", "--prefix", "range"]).expect(0);
+        other.run(["flush"]).expect(0);
+        seen.extend(fields("lsm", &other.run(["lsm", "--json"]).expect(0)));
+        other.run(["compact"]).expect(0);
+        seen.extend(fields("compact-step", &other.run(["compact", "--step", "--json"]).expect(1)));
     }
     let tour = RunResult::of(bare().args(["tour", "--json"])).expect(0);
     seen.extend(fields("tour", &tour));
@@ -333,7 +339,7 @@ fn the_numbers_of_lsm_and_stats_add_up() {
     let largest = tables.iter().filter_map(|table| table["bytes"].as_u64()).max().expect("one");
     // The estimate assumes that the tombstone deletes one of the two entries of the largest
     // SSTable.
-    let space = sum("bytes") as f64 / (largest as f64 / 2.0);
-    assert_eq!(summary["space_amplification_max"].as_f64(), Some(rounded(space)));
+    let space = sum("bytes") as f64 / (largest / 2) as f64;
+    assert_eq!(summary["space_amplification_estimate"].as_f64(), Some(rounded(space)));
     assert_eq!(summary["read_amplification"], 3);
 }

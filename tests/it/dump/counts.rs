@@ -84,7 +84,7 @@ fn totals_count_what_was_listed() {
 fn compact_counts_the_entries_of_an_sstable_that_it_drops_whole() {
     let place = prepared("beach load rows; beach flush; beach del --prefix order");
     let text = shell(&place, "beach compact --erase-history").expect(0).text().to_owned();
-    assert!(text.contains("dropped: 3000 older versions, 1 tombstone"), "{text}");
+    assert!(text.contains("dropped: 3000 deleted values, 1 tombstone"), "{text}");
 }
 
 #[test]

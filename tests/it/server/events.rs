@@ -15,10 +15,10 @@ use crate::support::process::Command;
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
 /// Iterates over the events from `/v1/events`. The stream ends when the server stops.
-pub(super) struct EventLines(BufReader<TcpStream>);
+pub(crate) struct EventLines(BufReader<TcpStream>);
 
 impl EventLines {
-    pub(super) fn open(port: u16) -> EventLines {
+    pub(crate) fn open(port: u16) -> EventLines {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
         stream.set_read_timeout(Some(Duration::from_secs(60))).expect("an option");
         stream.write_all(b"GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("sent");

@@ -367,7 +367,7 @@ fn the_web_ui_shows_a_store_under_load_accurately() {
     for (gauge, name, half_a_digit) in [
         ("write", "write_amplification", 0.005),
         ("read", "read_amplification", 0.0),
-        ("space", "space_amplification_max", 0.005),
+        ("space", "space_amplification_estimate", 0.005),
     ] {
         let shown: f64 = gauges[gauge].as_str().and_then(|it| it.parse().ok()).expect("a number");
         assert!((shown - figure(name)).abs() < half_a_digit + 0.0051, "{gauge}: {shown}, {stats}");

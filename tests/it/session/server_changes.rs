@@ -206,7 +206,7 @@ fn a_compaction_waits_for_another_in_the_server_as_it_waits_for_the_lock() {
         let running = dir.start(&["compact", "--step", "--wait", wait]);
         let (socket, _) = listener.accept().expect("a connection");
         let mut input = BufReader::new(&socket);
-        for reply in ["+PONG\r\n", busy, busy, "$-1\r\n"] {
+        for reply in ["+PONG\r\n", busy, busy, "$-1\r\n", "$2\r\n[]\r\n"] {
             if read_request(&mut input).is_some() {
                 (&socket).write_all(reply.as_bytes()).expect("a reply");
             }

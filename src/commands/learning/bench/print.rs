@@ -82,7 +82,7 @@ pub(super) fn report(row: &WorkloadRun, out: &mut Output) -> CliResult<()> {
         table_bytes: stats.table_bytes(),
         write_amplification: measured(stats.write_amplification()),
         read_amplification: stats.after.read_amplification,
-        space_amplification_max: measured(stats.after.space_amplification),
+        space_amplification_estimate: measured(stats.after.space_amplification),
         stalls: stats.delta(stall_count),
         stall_us: stats.delta(stall_us),
         cpu_seconds: measured(usage.cpu_seconds),

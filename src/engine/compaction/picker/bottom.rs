@@ -40,7 +40,13 @@ pub(super) fn pick_recompression(
 /// Returns a job that rewrites a single SSTable of the bottom level.
 pub(super) fn rewrite(table: &TableMeta, cause: Cause) -> Job {
     let level = Level(BOTTOM as u8);
-    Job { cause, action: Action::Merge, inputs: vec![(level, table.number)], output: level }
+    Job {
+        cause,
+        rule: None,
+        action: Action::Merge,
+        inputs: vec![(level, table.number)],
+        output: level,
+    }
 }
 
 /// Returns the number of shadowed versions that a compaction of this SSTable is known to drop.

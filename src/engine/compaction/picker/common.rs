@@ -2,7 +2,7 @@
 //! job, and debt arithmetic.
 
 use super::slice::{BOTTOM, KeySpan, Slice};
-use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, Rule, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
@@ -19,6 +19,11 @@ pub(super) const JOB_TABLES: u64 = 16;
 
 /// A large compaction is split into jobs of about this size, as a number of output SSTables.
 pub(super) const STEP_TABLES: u64 = 8;
+
+/// Returns the rule that merges L0, for this number of runs.
+pub(super) fn runs_rule(runs: usize) -> Rule {
+    Rule::L0Runs { runs: runs as u64, needed: RUNS as u64 }
+}
 
 /// Estimates the size of these SSTables at the compression ratio of the bottom level.
 pub(super) fn compressed_size<'a>(
@@ -60,7 +65,13 @@ pub(super) fn move_to_bottom(shape: &TreeShape<'_>) -> Option<Job> {
     if inputs.is_empty() {
         return None;
     }
-    Some(Job { cause: Cause::NoOverlap, action: Action::Move, inputs, output: Level(BOTTOM as u8) })
+    Some(Job {
+        cause: Cause::NoOverlap,
+        rule: None,
+        action: Action::Move,
+        inputs,
+        output: Level(BOTTOM as u8),
+    })
 }
 
 /// Returns whether an L0 SSTable is about as well compressed as the bottom level.

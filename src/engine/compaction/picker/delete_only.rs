@@ -18,7 +18,7 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
     if inputs.is_empty() {
         return None;
     }
-    Some(Job { cause: Cause::Deleted, action: Action::Drop, inputs, output: Level(0) })
+    Some(Job { cause: Cause::Deleted, rule: None, action: Action::Drop, inputs, output: Level(0) })
 }
 
 /// Returns whether range tombstones delete every entry of the SSTable.

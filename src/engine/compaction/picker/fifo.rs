@@ -13,7 +13,7 @@
 use std::cmp::Reverse;
 
 use super::slice::KeySpan;
-use crate::engine::compaction::{Action, Cause, Job, TreeShape};
+use crate::engine::compaction::{Action, Cause, Job, Rule, TreeShape};
 use crate::format::keyspace::Keyspace;
 use crate::format::table::TableMeta;
 use crate::types::Level;
@@ -22,21 +22,27 @@ use crate::types::Level;
 const OWN_RECORDS: KeySpan<'static> = KeySpan { from: b"\xff\xff\x01", to: b"\xff\xff\x02" };
 
 pub(crate) fn pick(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
-    let table_at = |&(level, at): &(usize, usize)| shape.levels[level][at];
-    let mut candidates: Vec<_> = shape.positions().collect();
-    candidates.retain(|position| !has_only_own_records(table_at(position)));
-    let size: u64 = candidates.iter().map(|position| table_at(position).size).sum();
-    if size <= size_max {
+    let rule = size_rule(shape, size_max);
+    if !rule.fires() {
         return None;
     }
 
+    let table_at = |&(level, at): &(usize, usize)| shape.levels[level][at];
+    let mut candidates: Vec<_> = shape.positions().collect();
+    candidates.retain(|position| !has_only_own_records(table_at(position)));
     let newest = *candidates.iter().max_by_key(|position| table_at(position).max_seqno)?;
     candidates.retain(|position| *position != newest);
     candidates.sort_by_cached_key(|&(level, at)| {
         let table = shape.levels[level][at];
         (deletes_ranges_elsewhere(shape, table), table.max_seqno, Reverse(level))
     });
-    candidates.into_iter().find_map(|(level, at)| drop_job(shape, level, at))
+    let job = candidates.into_iter().find_map(|(level, at)| drop_job(shape, level, at))?;
+    Some(job.because(rule))
+}
+
+pub(super) fn size_rule(shape: &TreeShape<'_>, size_max: u64) -> Rule {
+    let counted = shape.levels.iter().flatten().filter(|table| !has_only_own_records(table));
+    Rule::TotalSize { bytes: counted.map(|table| table.size).sum(), limit: size_max }
 }
 
 /// Whether the key range of an SSTable reaches into the system keyspace.
@@ -90,5 +96,5 @@ fn drop_job(shape: &TreeShape<'_>, level: usize, at: usize) -> Option<Job> {
     let inputs = std::iter::once((level, table)).chain(own);
     let inputs: Vec<_> = inputs.map(|(level, table)| (Level(level as u8), table.number)).collect();
     let &(output, _) = inputs.last()?;
-    Some(Job { cause: Cause::Expired, action: Action::Drop, inputs, output })
+    Some(Job { cause: Cause::Expired, rule: None, action: Action::Drop, inputs, output })
 }

@@ -22,9 +22,10 @@ use std::ops::Range;
 
 use super::common::{
     RUNS, STEP_TABLES, combine_debts, compressed_size, l0_slice, move_to_bottom, runs_debt,
+    runs_rule,
 };
 use super::slice::{BOTTOM, Slice};
-use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, Rule, TreeShape};
 use crate::types::Level;
 
 /// Maximum number of L0 runs in one job. If there are more, the job takes the oldest.
@@ -50,14 +51,24 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
         .or_else(|| merge_to_bottom(shape, limits))
 }
 
+#[cfg(feature = "cli")]
+pub(super) fn rules(shape: &TreeShape<'_>, limits: &PickerInputs) -> Vec<Rule> {
+    let mut rules = vec![runs_rule(shape.l0_run_count())];
+    // The other two rules merge only slots.
+    if slot_bytes(shape) > 0 {
+        rules.extend([slots_rule(shape, limits), space_rule(shape, limits)]);
+    }
+    rules
+}
+
 /// Returns the total size of the slots: the levels between L0 and the bottom level.
 fn slot_bytes(shape: &TreeShape<'_>) -> u64 {
     (1..BOTTOM).map(|level| shape.bytes(level)).sum()
 }
 
-/// Returns whether there is too much data above the bottom level. L0 is counted at its estimated
+/// Returns the rule that limits the data above the bottom level. L0 is counted at its estimated
 /// compressed size. For a waiting caller it is counted uncompressed, so that reads search fewer runs.
-fn exceeds_space_target(shape: &TreeShape<'_>, limits: &PickerInputs) -> bool {
+fn space_rule(shape: &TreeShape<'_>, limits: &PickerInputs) -> Rule {
     let tables = shape.levels[0].iter().copied();
     let top = if limits.is_awaited {
         tables.map(|table| table.size.max(table.raw_bytes)).sum()
@@ -68,7 +79,7 @@ fn exceeds_space_target(shape: &TreeShape<'_>, limits: &PickerInputs) -> bool {
 
     let is_tight = limits.is_awaited && slots > limits.memtable_size.saturating_mul(RUNS as u64);
     let ratio = if is_tight { AWAITED_SPACE_RATIO } else { SPACE_RATIO };
-    (top + slots).saturating_mul(ratio) > shape.bytes(BOTTOM)
+    Rule::UpperLevels { bytes: top + slots, target: shape.bytes(BOTTOM) / ratio }
 }
 
 /// Moves the sorted run of a slot (a level between L0 and the bottom level) down into empty levels,
@@ -80,6 +91,7 @@ fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
     let inputs = shape.levels[level].iter().map(|table| (Level(level as u8), table.number));
     Some(Job {
         cause: Cause::NoOverlap,
+        rule: None,
         action: Action::Move,
         inputs: inputs.collect(),
         output: Level(output as u8),
@@ -89,15 +101,16 @@ fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
 /// Merges L0 into a slot (an intermediate level) or into the bottom level.
 fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let tables = &shape.levels[0];
-    let lags = limits.is_awaited && exceeds_space_target(shape, limits) && slot_bytes(shape) == 0;
-    let is_due = shape.l0_run_count() >= RUNS || lags;
+    let lags = limits.is_awaited && space_rule(shape, limits).fires() && slot_bytes(shape) == 0;
+    let rule = runs_rule(shape.l0_run_count());
+    let is_due = rule.fires() || lags;
     if tables.is_empty() || !is_due {
         return None;
     }
     // Take the oldest SSTables, so that nothing older remains in L0.
     let fits = |first: &usize| shape.run_count(&tables[*first..]) <= RUNS_MAX;
     let oldest = (0..tables.len()).rev().take_while(fits).last()?..tables.len();
-    Some(l0_slice(shape, limits, oldest.collect()).job(Cause::Runs))
+    Some(l0_slice(shape, limits, oldest.collect()).job(Cause::Runs).because(rule))
 }
 
 /// Merges slots (the levels between L0 and the bottom level) when none is left empty for L0's
@@ -117,14 +130,19 @@ fn slots_max(shape: &TreeShape<'_>, limits: &PickerInputs) -> usize {
     (2 + (slots.max(1).ilog2() / 2) as usize).clamp(SLOTS, BOTTOM - 2)
 }
 
+fn slots_rule(shape: &TreeShape<'_>, limits: &PickerInputs) -> Rule {
+    let used = (1..BOTTOM).filter(|&level| !shape.levels[level].is_empty()).count();
+    Rule::LevelsInUse { levels: used as u64, limit: slots_max(shape, limits) as u64 }
+}
+
 /// Merges one key range of a slot (an intermediate level) into a deeper slot, if more slots are in
 /// use than needed.
 ///
 /// Picks the two slots that are closest in size. Any slots between them count as part of the upper
 /// slot.
 fn merge_slots(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    let used = (1..BOTTOM).filter(|&level| !shape.levels[level].is_empty()).count();
-    if used <= slots_max(shape, limits) {
+    let rule = slots_rule(shape, limits);
+    if !rule.fires() {
         return None;
     }
 
@@ -144,17 +162,18 @@ fn merge_slots(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let (level, output) = groups.max_by(|a, b| gain(a).total_cmp(&gain(b)))?;
 
     let slice = best_slice(shape, limits, level..level + 1, output)?;
-    Some(slice.job(Cause::TooManyLevels))
+    Some(slice.job(Cause::TooManyLevels).because(rule))
 }
 
 /// Merges one key range of all intermediate levels into the bottom level, if there is too much data
 /// above the bottom level.
 fn merge_to_bottom(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    if !exceeds_space_target(shape, limits) {
+    let rule = space_rule(shape, limits);
+    if !rule.fires() {
         return None;
     }
     let slice = best_slice(shape, limits, 1..BOTTOM, BOTTOM)?;
-    Some(slice.job(Cause::UpperLevelsFull))
+    Some(slice.job(Cause::UpperLevelsFull).because(rule))
 }
 
 /// Returns the slice with the highest gain, that is, bytes moved down per byte rewritten in

@@ -3,9 +3,9 @@
 //!
 //! Flushes that are much smaller than a memtable first gather in additional levels at the top.
 
-use super::common::{RUNS, combine_debts, move_to_bottom, runs_debt};
+use super::common::{combine_debts, move_to_bottom, runs_debt, runs_rule};
 use super::slice::{BOTTOM, Slice};
-use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, Rule, TreeShape};
 use crate::types::Level;
 
 /// Size ratio of a level to the one above it.
@@ -20,12 +20,26 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
         .or_else(|| merge_fullest_level(shape, limits))
 }
 
+#[cfg(feature = "cli")]
+pub(super) fn rules(shape: &TreeShape<'_>, limits: &PickerInputs) -> Vec<Rule> {
+    let targets = targets(shape, limits);
+    let sizes = (1..BOTTOM).map(|level| targets.size_rule(shape, level));
+    std::iter::once(runs_rule(shape.l0_run_count())).chain(sizes).collect()
+}
+
 /// The sizes that the levels should have.
 struct Targets {
     /// The target size of each level, in bytes.
     sizes: [u64; Level::COUNT],
     /// The shallowest level that flushes of full memtables need.
     base_level: usize,
+}
+
+impl Targets {
+    fn size_rule(&self, shape: &TreeShape<'_>, level: usize) -> Rule {
+        let bytes = shape.bytes(level);
+        Rule::LevelSize { level: Level(level as u8), bytes, target: self.sizes[level] }
+    }
 }
 
 fn targets(shape: &TreeShape<'_>, limits: &PickerInputs) -> Targets {
@@ -49,7 +63,8 @@ fn targets(shape: &TreeShape<'_>, limits: &PickerInputs) -> Targets {
 /// Merges all of L0 into the base level. If that would rewrite too much for the bytes that move down,
 /// the output goes to a higher level.
 fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    if shape.l0_run_count() < RUNS {
+    let rule = runs_rule(shape.l0_run_count());
+    if !rule.fires() {
         return None;
     }
 
@@ -64,22 +79,24 @@ fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
         output -= 1;
         slice = slice_to(output);
     }
-    Some(slice.job(Cause::Runs))
+    Some(slice.job(Cause::Runs).because(rule))
 }
 
 /// Merges one SSTable into the next level, from the level that exceeds its target the most. Picks
 /// the SSTable with the least overlap in the next level relative to its own size.
 fn merge_fullest_level(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    let targets = targets(shape, limits).sizes;
-    let fullness = |level: usize| shape.bytes(level) as f64 / (targets[level] as f64).max(1.0);
-    let over = (1..BOTTOM).filter(|&level| shape.bytes(level) > targets[level]);
+    let targets = targets(shape, limits);
+    let fullness =
+        |level: usize| shape.bytes(level) as f64 / (targets.sizes[level] as f64).max(1.0);
+    let over = (1..BOTTOM).filter(|&level| targets.size_rule(shape, level).fires());
     let level = over.max_by(|&a, &b| fullness(a).total_cmp(&fullness(b)))?;
 
     let slices =
         (0..shape.levels[level].len()).map(|at| Slice::of_run(shape, level, at..at + 1, level + 1));
     let slice = slices.max_by(|a, b| a.gain().total_cmp(&b.gain()))?;
 
-    let mut job = slice.job(Cause::LevelFull(Level(level as u8)));
+    let cause = Cause::LevelFull(Level(level as u8));
+    let mut job = slice.job(cause).because(targets.size_rule(shape, level));
     let is_alone = slice.below().next().is_none();
     let has_tombstones = level + 1 == BOTTOM && slice.above().any(|table| table.tombstones > 0);
     if is_alone && !has_tombstones {

@@ -15,6 +15,8 @@ use super::slice::{BOTTOM, KeySpan, Slice};
 use super::small_tables;
 use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
 use crate::engine::read::horizon::ReaderHorizon;
+use crate::engine::tree::version::predates;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level, SeqNo};
 
@@ -55,7 +57,8 @@ fn overlaps(table: &TableMeta, from: Option<&[u8]>, to: Option<&[u8]>) -> bool {
     from.is_none_or(|bound| bound <= span.to) && to.is_none_or(|bound| span.from < bound)
 }
 
-/// Picks one job that merges the SSTables of a level that overlap a key range into the next level.
+/// Picks one job that merges the SSTables of a level that overlap a key range into the next level. A
+/// range tombstone counts with its whole range, so that it meets the entries that it deletes.
 pub(crate) fn pick_merge_down(
     shape: &TreeShape<'_>,
     level: Level,
@@ -63,15 +66,38 @@ pub(crate) fn pick_merge_down(
     to: Option<&[u8]>,
 ) -> Option<Job> {
     let level = usize::from(level.0);
-    let is_wanted = |table: &TableMeta| overlaps(table, from, to);
-    let first = shape.levels[level].iter().position(|table| is_wanted(table))?;
-    let last = shape.levels[level].iter().rposition(|table| is_wanted(table))?;
+    let tables = &shape.levels[level];
+    let deletes_in_range = |tombstone: &RangeTombstone| {
+        from.is_none_or(|from| tombstone.to.is_empty() || from < &tombstone.to[..])
+            && to.is_none_or(|to| &tombstone.from[..] < to)
+    };
+    let is_wanted = |table: &TableMeta| {
+        overlaps(table, from, to) || table.ranges.tombstones.iter().any(deletes_in_range)
+    };
+    let first = tables.iter().position(|table| is_wanted(table))?;
+    let last = tables.iter().rposition(|table| is_wanted(table))?;
 
     let slice = match level {
-        0 => Slice::of_l0(shape, shape.l0_with_older_overlaps(is_wanted), 1),
+        0 => Slice::of_l0(shape, shape.l0_with_older(is_wanted, reaches), 1),
         _ => Slice::of_run(shape, level, first..last + 1, level + 1),
     };
-    Some(slice.job(Cause::Manual))
+    let above: Vec<_> = slice.above().collect();
+    let is_reached = |below: &&TableMeta| above.iter().any(|table| deletes_from(table, below));
+    let reached = shape.levels[level + 1].iter().copied().filter(is_reached);
+    Some(slice.widened_below(reached).job(Cause::Manual))
+}
+
+/// Whether an SSTable overlaps an older one, with its keys or with a range tombstone.
+fn reaches(newer: &TableMeta, older: &TableMeta) -> bool {
+    newer.overlaps(older) || deletes_from(newer, older)
+}
+
+/// Whether a range tombstone of `table` may delete entries of `other`.
+fn deletes_from(table: &TableMeta, other: &TableMeta) -> bool {
+    table.ranges.tombstones.iter().any(|tombstone| {
+        predates(other, tombstone.seqno)
+            && tombstone.touches(&other.smallest.user, &other.largest.user)
+    })
 }
 
 pub(crate) fn pick(
@@ -95,7 +121,7 @@ pub(crate) fn pick(
 /// Picks a single job for all L0 SSTables that the manual compaction covers, because each L0
 /// SSTable usually spans all keys.
 fn pick_l0(shape: &TreeShape<'_>, limits: &PickerInputs, target: ManualTarget<'_>) -> Option<Job> {
-    let l0_inputs = shape.l0_with_older_overlaps(|table| target.includes(table));
+    let l0_inputs = shape.l0_with_older(|table| target.includes(table), TableMeta::overlaps);
     if l0_inputs.is_empty() {
         return None;
     }

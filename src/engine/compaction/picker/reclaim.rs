@@ -9,7 +9,7 @@
 //! size therefore does not depend on how widely the deletes are spread. An SSTable that holds only
 //! garbage needs no output file, so a full disk does not prevent its removal.
 
-use crate::engine::compaction::{Action, Cause, Job, Strategy, TreeShape};
+use crate::engine::compaction::{Action, Cause, Job, Rule, Strategy, TreeShape};
 use crate::types::{FileNumber, Level};
 
 /// An SSTable is dense if its rewrite frees this many bytes for each byte that it writes.
@@ -252,14 +252,18 @@ pub(crate) fn next_job(
         let output = Level(level as u8);
         let mut inputs = vec![(output, first.number)];
         let mut size = first.size;
+        let mut output_size = first.output_size();
         for next in &shape.levels[level][at + 1..] {
-            size += next.size;
-            let is_planned = plan.iter().any(|it| it.number == next.number);
-            if level == 0 || !is_planned || size > table_size.saturating_mul(JOB_TABLES) {
+            let Some(planned) = plan.iter().find(|it| it.number == next.number) else { break };
+            if level == 0 || size + next.size > table_size.saturating_mul(JOB_TABLES) {
                 break;
             }
             inputs.push((output, next.number));
+            size += next.size;
+            output_size += planned.output_size();
         }
-        return Some(Job { cause: first.cause(), action: Action::Merge, inputs, output });
+
+        let rule = Some(Rule::Garbage { freed: size.saturating_sub(output_size), bytes: size });
+        return Some(Job { cause: first.cause(), rule, action: Action::Merge, inputs, output });
     }
 }

@@ -135,17 +135,16 @@ impl<'a> TreeShape<'a> {
         (1..Level::COUNT).find(|&level| !self.levels[level].is_empty())
     }
 
-    /// Returns the indices of the L0 SSTables that `is_seed` selects, plus every older one that
-    /// overlaps them, transitively. The newest comes first.
-    pub(super) fn l0_with_older_overlaps(
+    /// Returns the indices of the L0 SSTables that `is_seed` selects, plus every older one that they
+    /// reach, transitively. The newest comes first. An SSTable must at least reach those that it overlaps.
+    pub(super) fn l0_with_older(
         &self,
-        mut is_seed: impl FnMut(&TableMeta) -> bool,
+        is_seed: impl Fn(&TableMeta) -> bool,
+        reaches: fn(&TableMeta, &TableMeta) -> bool,
     ) -> Vec<usize> {
         let mut taken: Vec<usize> = Vec::new();
         for (index, table) in self.levels[0].iter().enumerate() {
-            let span = KeySpan::of(table);
-            let overlaps = |&newer: &usize| KeySpan::of(self.levels[0][newer]).overlaps(&span);
-            if is_seed(table) || taken.iter().any(overlaps) {
+            if is_seed(table) || taken.iter().any(|&newer| reaches(self.levels[0][newer], table)) {
                 taken.push(index);
             }
         }
@@ -192,6 +191,17 @@ impl<'s, 'a> Slice<'s, 'a> {
                 self.ranges[level] = union(self.ranges[level].clone(), found);
             }
             span = [span, self.span_at(level)].into_iter().flatten().reduce(KeySpan::join);
+        }
+        self
+    }
+
+    /// Adds these SSTables of the output level, and those that lie between them and the other inputs.
+    pub(super) fn widened_below(
+        mut self,
+        tables: impl Iterator<Item = &'a TableMeta>,
+    ) -> Slice<'s, 'a> {
+        if let Some(span) = KeySpan::around(self.above().chain(tables)) {
+            self.ranges[self.output] = self.shape.overlapping(self.output, &span);
         }
         self
     }
@@ -285,6 +295,7 @@ impl<'s, 'a> Slice<'s, 'a> {
         };
         Job {
             cause,
+            rule: None,
             action: Action::Merge,
             inputs: (0..=self.output).flat_map(named).collect(),
             output: Level(self.output as u8),

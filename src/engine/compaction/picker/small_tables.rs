@@ -5,7 +5,7 @@
 
 use super::slice::{BOTTOM, KeySpan, Slice, bytes};
 use crate::engine::compaction::output_splitter::OVERLAP_MAX;
-use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Cause, Job, PickerInputs, Rule, TreeShape};
 use crate::format::table::TableMeta;
 
 /// Background compaction merges small SSTables only if the result is at least this many times as
@@ -32,11 +32,17 @@ pub(crate) fn pick(
             let count = count(shape, limits, growth, level, start, &is_wanted);
             if count > 1 {
                 let slice = Slice::of_run(shape, level, start..start + count, level);
-                return Some(slice.job(Cause::SmallTables));
+                let largest = slice.below().map(|table| table.size).max().unwrap_or(0);
+                let rule = growth_rule(slice.size(), largest, growth);
+                return Some(slice.job(Cause::SmallTables).because(rule));
             }
         }
     }
     None
+}
+
+fn growth_rule(bytes: u64, largest: u64, growth: u64) -> Rule {
+    Rule::SmallTables { bytes, needed: largest.saturating_mul(growth) }
 }
 
 /// Returns how many SSTables to merge, starting at index `start` of the level.
@@ -62,7 +68,7 @@ fn count(
         {
             break;
         }
-        if size >= largest.saturating_mul(growth) {
+        if growth_rule(size, largest, growth).fires() {
             count = at;
         }
     }

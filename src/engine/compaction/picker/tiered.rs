@@ -9,7 +9,7 @@
 
 use super::common::{RUNS, combine_debts, runs_debt};
 use super::slice::{bytes, l0_runs};
-use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, Rule, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
@@ -26,19 +26,35 @@ const RUN_SIZE_MAX: u64 = 1 << 30;
 /// Merges the newest group of runs that is due, because its merge is the cheapest.
 pub(crate) fn pick(shape: &TreeShape<'_>) -> Option<Job> {
     let runs = l0_runs(&shape.levels[0]);
-    let tables = (0..runs.len()).find_map(|start| longest_group(&runs[start..]))?;
+    // A shorter group than the longest could strand a small run between two large runs.
+    let longest = |start| groups(&runs[start..]).filter(|(_, rule)| rule.fires()).last();
+    let (group, rule) = (0..runs.len()).find_map(longest)?;
     Some(Job {
         cause: Cause::Runs,
+        rule: Some(rule),
         action: Action::Merge,
-        inputs: tables.iter().map(|table| (Level(0), table.number)).collect(),
+        inputs: group.concat().iter().map(|table| (Level(0), table.number)).collect(),
         output: Level(0),
     })
 }
 
-/// Returns the SSTables of the longest group at the start of `runs` that is worth a merge. A shorter
-/// group could strand a small run between two large runs.
-fn longest_group<'a>(runs: &[&[&'a TableMeta]]) -> Option<Vec<&'a TableMeta>> {
-    let mut longest = None;
+/// Returns the rule of the group that is nearest to a merge, or the number of runs if they are too few.
+#[cfg(feature = "cli")]
+pub(super) fn nearest_rule(shape: &TreeShape<'_>) -> Option<Rule> {
+    let runs = l0_runs(&shape.levels[0]);
+    if runs.len() < RUNS {
+        return Some(super::common::runs_rule(runs.len()));
+    }
+    Rule::nearest((0..runs.len()).flat_map(|start| groups(&runs[start..])).map(|(_, rule)| rule))
+}
+
+/// The SSTables of one flush or merge.
+type Run<'a> = &'a [&'a TableMeta];
+
+/// Returns the groups at the start of `runs` that one job could merge, shortest first. Each comes with
+/// the rule that says whether it is worth a merge.
+fn groups<'s, 'a>(runs: &'s [Run<'a>]) -> impl Iterator<Item = (&'s [Run<'a>], Rule)> {
+    let mut groups = Vec::new();
     let mut size = 0;
     let mut largest = 0;
     for (count, run) in (1..=RUNS_MAX).zip(runs) {
@@ -47,11 +63,14 @@ fn longest_group<'a>(runs: &[&[&'a TableMeta]]) -> Option<Vec<&'a TableMeta>> {
         if size > RUN_SIZE_MAX {
             break;
         }
-        if count >= RUNS && size >= largest * GROWTH {
-            longest = Some(count);
+        if count >= RUNS {
+            groups.push((
+                &runs[..count],
+                Rule::SimilarRuns { bytes: size, needed: largest * GROWTH },
+            ));
         }
     }
-    Some(runs[..longest?].concat())
+    groups.into_iter()
 }
 
 /// Returns the compaction debt. While a merge is due, the small L0 runs beyond the compaction trigger

@@ -224,9 +224,11 @@ impl StoreWriter {
             filter: flush.filter.as_ref(),
             split_keys: &flush.series.split_keys,
         };
-        let tables = output.write(&self.reader.files)?;
-        let kept_entries = tables.iter().map(|table| table.entries).sum();
-        self.reader.counters.dropped_shadowed.add(memtable.entries().saturating_sub(kept_entries));
+        let (tables, counts) = output.write(&self.reader.files)?;
+        let written: u64 = tables.iter().map(|table| table.entries).sum();
+        let dropped = counts.dropped.values() + counts.dropped.tombstones;
+        self.reader.counters.flushed_entries.add(written + dropped);
+        *self.reader.counters.entries.lock() += counts;
 
         // Rule 8: an SSTable has its final name before an edit refers to it.
         self.reader.files.sync_dir()?;

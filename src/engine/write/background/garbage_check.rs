@@ -75,6 +75,7 @@ impl StoreWriter {
         let limits = self.reader.picker_inputs();
         let surveyor = Surveyor {
             superversion: &superversion,
+            seqno,
             horizon: &horizon,
             limits: &limits,
             unflushed: None,

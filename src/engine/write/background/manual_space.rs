@@ -45,6 +45,7 @@ impl StoreWriter {
         // The job drops the garbage among its inputs.
         let surveyor = Surveyor {
             superversion: &self.reader.superversion.load_full(),
+            seqno: self.reader.visible_seqno(),
             horizon: &self.reader.horizon(),
             limits: &self.reader.picker_inputs(),
             unflushed: None,

@@ -4,6 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 use super::compaction::inputs_of;
+use crate::engine::compaction::entry_counts::{DroppedEntries, KeptEntries};
 use crate::engine::compaction::report::{JobReport, JobTable};
 use crate::engine::compaction::state::{JobRequest, WantedJob};
 use crate::engine::compaction::{Action, Job};
@@ -92,11 +93,15 @@ pub(super) fn prediction(job: &Job, version: &Version) -> JobReport {
     JobReport {
         job: None,
         cause: job.cause,
+        rule: job.rule,
         action: job.action,
         inputs: inputs.collect(),
         output_level: (job.action != Action::Drop).then_some(job.output),
         outputs: Vec::new(),
         dropped_shadowed: 0,
         dropped_tombstones: 0,
+        dropped: DroppedEntries::default(),
+        expired_to_tombstones: 0,
+        kept: KeptEntries::default(),
     }
 }

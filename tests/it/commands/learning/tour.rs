@@ -25,7 +25,7 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
         "hungry\n  -- simulated power loss --\n  $ beach get gull\n  hungry\n",
         "4  del   crab",
         "$ beach get tide\n  high\n  $ beach get crab\n  not found: crab\n",
-        "dropped: 2 older versions, 1 tombstone",
+        "dropped: 1 overwritten value, 1 deleted value, 1 tombstone",
         "compaction  L6 000007.sst",
         "loaded 34924 records",
         "$ beach get 1F3D6\n  BEACH WITH UMBRELLA\n",

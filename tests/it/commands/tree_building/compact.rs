@@ -61,7 +61,7 @@ fn a_store_without_pairs_compacts_to_nothing() {
     place.run(["compact"]).expect(0).prints(
         "before:  0 SSTables, 0 B, 0 entries\n\
          after:   0 SSTables, 0 B, 0 entries\n\
-         dropped: 0 older versions, 0 tombstones\n",
+         dropped: nothing\n",
     );
     place.run(["put", "k", "v"]).expect(0);
     place.run(["del", "k"]).expect(0);
@@ -104,7 +104,7 @@ fn dropped_entries_are_counted_and_reads_are_unchanged() {
 
     let tree = summary(place.run(["lsm", "--json"]));
     assert_eq!((&tree["read_amplification"], &tree["tombstones"]), (&1.into(), &0.into()));
-    assert_eq!(tree["space_amplification_max"], 1.0);
+    assert_eq!(tree["space_amplification_estimate"], 1.0);
     let stats = summary(place.run(["stats", "--json"]));
     assert_eq!((&stats["compactions"], &stats["l0_tables"]), (&1.into(), &0.into()));
 

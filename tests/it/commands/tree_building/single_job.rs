@@ -64,7 +64,9 @@ fn without_auto_compact_only_a_step_merges_and_the_manifest_has_its_cause() {
     let edits = place.run(["manifest", "--json"]).expect(0).objects();
     let edit = edits.iter().find(|edit| edit["job"] == done[7]["job"]).expect("the job's edit");
     assert_eq!(edit["cause"], "runs");
-    place.run(["compact", "--step"]).expect(1).prints("no compaction is due\n");
+    place.run(["compact", "--step"]).expect(1).prints(
+        "no compaction is due\nnearest rule: L0 has 0 runs, counting each flush, and a merge needs 4\n",
+    );
 }
 
 /// The merge of L0 makes nothing else run, although the store compacts by itself otherwise.

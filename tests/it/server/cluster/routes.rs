@@ -56,12 +56,13 @@ fn a_tree_is_built_by_hand_beside_a_server_and_on_each_member() {
     for line in ["put tide low", "flush", "put tide high", "flush"] {
         assert_eq!(run(&served, line).0, Some(0), "{line}");
     }
-    assert_eq!(run(&served, "compact --step"), (Some(1), "no compaction is due\n".to_owned()));
+    let none = "no compaction is due\nnearest rule: L0 has 2 runs, counting each flush, and a merge needs 4\n";
+    assert_eq!(run(&served, "compact --step"), (Some(1), none.to_owned()));
     assert!(run(&served, "compact --level 0 --from u").1.starts_with("L0 has no SSTable"));
     assert!(
         run(&served, "compact --level 0 --dry-run").1.starts_with("next job: merge 2 SSTables")
     );
-    assert!(run(&served, "compact --level 0").1.ends_with("1 older version, 0 tombstones\n"));
+    assert!(run(&served, "compact --level 0").1.ends_with("dropped: 1 overwritten value\n"));
     assert!(run(&served, "compact --step").1.contains("move 1 SSTable to L6"));
 
     let cluster = TestCluster::stable(3);
