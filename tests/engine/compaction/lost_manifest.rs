@@ -8,7 +8,7 @@ use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::Vfs;
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
-use beachdb::{Attributes, Db, Options};
+use beachdb::{Attributes, Db, Level, Options};
 use parking_lot::Mutex;
 
 use super::{Store, compact_all};
@@ -64,7 +64,7 @@ fn assert_stays_deleted(delete: impl FnOnce(&Store)) {
     delete(&store);
     assert_eq!(db.get("order").expect("a get"), None);
 
-    // A range tombstone outlives the compaction that applies it, so a second compaction follows.
+    // A range tombstone may outlive the compaction that applies it, so a second compaction follows.
     let images = crashes_during(&store.sim, usize::MAX, || {
         compact_all(db);
         compact_all(db);
@@ -95,6 +95,47 @@ fn a_value_does_not_outlive_its_range_tombstone() {
     assert_stays_deleted(|store| {
         store.db.delete_range("a".."p").expect("a range delete");
     });
+}
+
+/// Crashes the merge of a range tombstone with its value, and then the next open. That open renames the
+/// SSTable with the newest entry last. If that is the value's SSTable, the merge has to keep the tombstone.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_manual_merge_drops_a_range_tombstone_only_if_its_value_goes_first() -> beachdb::Result<()> {
+    for has_newer_entry in [false, true] {
+        let sim = SimVfs::new();
+        let open = |disk: &SimVfs| {
+            options(disk, &InlineRuntime::new(1)).auto_compact(false).old_logs_size(0).open(DIR)
+        };
+        let db = open(&sim)?;
+        db.put("order", "open")?;
+        db.put("user", "active")?;
+        db.flush()?;
+
+        // The snapshot keeps the value while its SSTable goes to L1 without the tombstone.
+        let snapshot = db.snapshot();
+        db.delete_range("a".."p")?;
+        db.flush()?;
+        if has_newer_entry {
+            db.put("user", "away")?;
+            db.flush()?;
+        }
+        db.open_keyspace("default")?.compact_level(Level(0), "user"..)?;
+        drop(snapshot);
+
+        let mut images = crashes_during(&sim, usize::MAX, || drop(db.compact_level(Level(0))));
+        for killed in images.iter().map(SimVfs::kill).collect::<Vec<_>>() {
+            images.extend(crashes_during(&killed, 0, || drop(open(&killed))));
+        }
+        for disk in images {
+            let repaired = repair_without_manifests(&disk)?;
+            assert_eq!(repaired.get("order")?, None, "{:?}", disk.list(Path::new(DIR)));
+        }
+
+        let dropped = db.stats().dropped;
+        assert_eq!((dropped.deleted, dropped.tombstones), (1, u64::from(!has_newer_entry)));
+    }
+    Ok(())
 }
 
 /// The value expires after its flush, so the newer SSTable has no tombstone.
