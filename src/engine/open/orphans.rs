@@ -109,6 +109,13 @@ fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Re
     tables.sort_by_key(|table| table.max_seqno);
     let (uncommitted, obsolete): (Vec<_>, Vec<_>) =
         tables.iter().partition(|table| table.max_seqno > state.last_seqno);
+    // A power loss during a rename can leave both names. Another rename would then succeed without
+    // removing the old one, because both name the same file.
+    for name in obsolete.iter().map(|table| filename::table_obsolete(table.number)) {
+        if names.contains(&name) {
+            let _ = files.vfs.remove(&files.path(name));
+        }
+    }
     rename_obsolete(&*files.vfs, &files.dir, &obsolete);
     for table in uncommitted {
         let temporary = files.path(filename::table_temp(table.number));
