@@ -375,7 +375,7 @@ impl KillRun<'_> {
         let worker = WorkerProcess::start(words, failpoint.as_deref(), self.runtime, &order);
         let mut worker = worker.map_err(EarlyEnd::Process)?;
 
-        let over = |output: &WorkerReport| output.ended || output.failure().is_some();
+        let over = |output: &WorkerReport| output.ended || output.has_failed();
         worker.wait(WORKER_TIMEOUT_US, stopping, |output| {
             let has_outlived_plan = plan.opening_calls_max.is_some() && output.is_open;
             has_outlived_plan || !output.acked.is_empty() || over(output)
@@ -402,7 +402,7 @@ impl KillRun<'_> {
         };
         let closed = plan.orderly && status.success();
         let mut failure = output.failure();
-        if failure.is_none() && !closed && !was_killed(status) {
+        if !output.has_failed() && !closed && !was_killed(status) {
             failure = Some(format!(
                 "the worker exited unexpectedly with {status}; see its error message above"
             ));
@@ -418,11 +418,11 @@ impl KillRun<'_> {
             replay: None,
             verdict: Verdict::Failed,
         };
-        let checked = if let (Some(error), None) = (&output.full_disk, &output.violation) {
-            Err(EarlyEnd::full_disk(error))
-        } else if let Some(found) = failure {
+        let checked = if let Some(found) = failure {
             let broken = Violation::new("a worker that runs without errors", found);
             Err(self.violation(number, broken, &output))
+        } else if let Some(error) = &output.full_disk {
+            Err(EarlyEnd::full_disk(error))
         } else {
             self.count_worker_exit(&output, fired, closed);
             self.check_store(number, &output, &mut evidence.replay)
@@ -534,7 +534,7 @@ impl RecoveryCheck<'_> {
 
         let began = self.runtime.monotonic_us();
         let db = self.expected.origin().options().open(self.test_dir.copy());
-        let db = self.expect_success("opening the store", db)?;
+        let db = expect_success(self.cycle, "opening the store", db)?;
         let reopen_us = self.runtime.monotonic_us() - began;
         self.report.recoveries += u64::from(!db.recovery().clean);
         *self.replay = Some(Replay::of(&db));
@@ -557,24 +557,18 @@ impl RecoveryCheck<'_> {
         Ok((Cycle { acknowledged, in_flight, replayed_bytes, reopen_us, ..unknown }, self.expected))
     }
 
-    /// Like [`expect_ok`], for a call that writes, and may therefore meet a full disk.
-    fn expect_success<T>(&self, what: &str, result: Result<T>) -> Result<T, EarlyEnd> {
-        if let Err(error) = &result
-            && vfs::is_full_disk(error)
-        {
-            return Err(EarlyEnd::full_disk(error));
-        }
-        expect_ok(what, result).map_err(|broken| EarlyEnd::Violation(self.cycle, broken))
-    }
-
     /// Closes or drops the recovered store, and reopens it. The content must be unchanged, and the
     /// store must accept a write.
     fn check_reopen(&self, db: Db) -> Result<(), EarlyEnd> {
         let violated = |broken| EarlyEnd::Violation(self.cycle, broken);
         let open = || {
-            self.expect_success("reopening the store", tiny_options().open(self.test_dir.copy()))
+            expect_success(
+                self.cycle,
+                "reopening the store",
+                tiny_options().open(self.test_dir.copy()),
+            )
         };
-        let close = |db: Db| self.expect_success("closing the store", db.close_with_cause());
+        let close = |db: Db| expect_success(self.cycle, "closing the store", db.close_with_cause());
 
         let last = db.stats().last_seqno.0;
         if self.cycle.is_multiple_of(2) {
@@ -590,7 +584,7 @@ impl RecoveryCheck<'_> {
         })?;
 
         let put = db.put("~~", "again").map_err(|error| db.cause_of(error));
-        let written = self.expect_success("a write", put)?.0;
+        let written = expect_success(self.cycle, "a write", put)?.0;
         close(db)?;
         let db = open()?;
         let reopened = db.stats().last_seqno.0;
@@ -620,7 +614,7 @@ impl RecoveryCheck<'_> {
 
             if !is_made && !self.test_dir.has_current(&dir)? {
                 let again = db.checkpoint(&dir).map_err(|error| db.cause_of(error));
-                self.expect_success("retrying an interrupted checkpoint", again)?;
+                expect_success(self.cycle, "retrying an interrupted checkpoint", again)?;
                 self.report.checkpoints_again += 1;
                 continue;
             }
@@ -631,5 +625,37 @@ impl RecoveryCheck<'_> {
             self.report.checkpoints += u64::from(is_made);
         }
         Ok(())
+    }
+}
+
+/// Like [`expect_ok`], for a call that writes, and may therefore meet a full disk.
+fn expect_success<T>(cycle: u64, what: &str, result: Result<T>) -> Result<T, EarlyEnd> {
+    if let Err(error) = &result
+        && vfs::is_full_disk(error)
+    {
+        return Err(EarlyEnd::full_disk(error));
+    }
+    expect_ok(what, result).map_err(|broken| EarlyEnd::Violation(cycle, broken))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_write_of_the_check_is_a_violation_unless_the_disk_is_full() {
+        let ending = |kind: ErrorKind| {
+            let error = Error::io("write", std::path::Path::new("000001.wal"), kind.into());
+            expect_success::<()>(7, "a write", Err(error)).unwrap_err()
+        };
+        let full = ending(ErrorKind::StorageFull);
+        assert!(
+            matches!(&full, EarlyEnd::Process(it) if it.kind() == ErrorKind::StorageFull),
+            "{full:?}"
+        );
+        let other = ending(ErrorKind::PermissionDenied);
+        assert!(matches!(other, EarlyEnd::Violation(7, _)), "{other:?}");
     }
 }

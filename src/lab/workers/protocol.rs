@@ -97,6 +97,8 @@ pub(crate) struct WorkerReport {
     pub(crate) errors: Vec<String>,
     /// The first of those errors that a full disk has caused.
     pub(super) full_disk: Option<String>,
+    /// The last of those errors that has another cause.
+    other_error: Option<String>,
     /// The last violation that the worker reported.
     pub(crate) violation: Option<String>,
     /// Whether the worker's output has ended.
@@ -115,7 +117,9 @@ impl WorkerReport {
             WorkerMessage::Ack(acked) => self.acked.push(acked),
             WorkerMessage::Looked => self.snapshots_checked += 1,
             WorkerMessage::Failed { detail, is_full_disk } => {
-                if is_full_disk && self.full_disk.is_none() {
+                if !is_full_disk {
+                    self.other_error = Some(detail.clone());
+                } else if self.full_disk.is_none() {
                     self.full_disk = Some(detail.clone());
                 }
                 self.errors.push(detail);
@@ -148,11 +152,16 @@ impl WorkerReport {
         }
     }
 
-    /// Returns the reported violation, or else the store's last error. No error is acceptable on a
-    /// disk without faults.
-    pub(crate) fn failure(&self) -> Option<String> {
-        let error = || self.errors.last().map(|error| format!("an error from the store: {error}"));
+    /// Returns the reported violation, or else the store's last error. On a disk without faults, only an
+    /// error for lack of space is acceptable, and it excuses no other.
+    pub(super) fn failure(&self) -> Option<String> {
+        let error = || self.other_error.as_ref().map(|it| format!("an error from the store: {it}"));
         self.violation.clone().or_else(error)
+    }
+
+    /// Whether the worker has reported any error or violation.
+    pub(super) fn has_failed(&self) -> bool {
+        self.violation.is_some() || !self.errors.is_empty()
     }
 }
 

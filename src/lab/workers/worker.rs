@@ -513,7 +513,23 @@ pub(crate) mod tests {
             let first = db.put("tide", "high").unwrap_err();
             let later = db.put("tide", "high").unwrap_err();
             assert!(matches!(later, Error::Poisoned(_)), "{later}");
-            for error in [first, db.cause_of(later), db.close_with_cause().unwrap_err()] {
+
+            let sent = Arc::new(Mutex::new(Vec::new()));
+            let messages = Arc::clone(&sent);
+            let context = WorkerContext {
+                db: db.clone(),
+                streams: Streams::new(StreamKind::Bank, 1, 0),
+                runtime: Arc::new(ThreadRuntime::default()),
+                checkpoints: Vec::new(),
+                send: Box::new(move |message| messages.lock().push(message)),
+            };
+            context.run_and_report(|| Err(later.into())).unwrap_err();
+            let expected =
+                WorkerMessage::Failed { detail: first.to_string(), is_full_disk: is_full };
+            assert_eq!(*sent.lock(), [expected]);
+            drop(context);
+
+            for error in [first, db.close_with_cause().unwrap_err()] {
                 let detail = error.to_string();
                 let expected = WorkerMessage::Failed { detail, is_full_disk: is_full };
                 assert_eq!(WorkerMessage::from(error), expected);

@@ -122,7 +122,8 @@ fn listen(lines: &mut Option<BufReader<ChildStdout>>, shared: &SharedReport) -> 
     };
 
     let mut report = shared.report.lock();
-    let state = |it: &WorkerReport| (it.is_open, it.acked.is_empty(), it.is_closing, it.failure());
+    let state =
+        |it: &WorkerReport| (it.is_open, it.acked.is_empty(), it.is_closing, it.has_failed());
     let before = state(&report);
     if !matches!(read, Ok(1..)) {
         report.ended = true;

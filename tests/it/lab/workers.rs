@@ -165,6 +165,15 @@ fn only_a_full_disk_excuses_an_error_of_the_store() {
     let script = failing("no space left/000001.sst is corrupt", false);
     let (what, _) = violation_with(&home.path().join("corrupt"), &script);
     assert!(what.contains("000001.sst is corrupt"), "{what}");
+
+    // One write delivers both messages, so the kill cannot come between them.
+    let full = json!({"t": "failed", "detail": "no space", "is_full_disk": true});
+    let corrupt = json!({"t": "failed", "detail": "000001.sst is corrupt", "is_full_disk": false});
+    for (name, first, second) in [("before", &full, &corrupt), ("after", &corrupt, &full)] {
+        let script = format!("printf '%s\\n' '{first}\n{second}'; exec sleep 60");
+        let (what, _) = violation_with(&home.path().join(name), &script);
+        assert!(what.contains("000001.sst is corrupt"), "{what}");
+    }
 }
 
 /// Runs a correct worker in the same harness, to show that the violations in the previous test are
