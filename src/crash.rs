@@ -11,6 +11,7 @@
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 pub(crate) mod args;
+mod command_line;
 mod evidence;
 pub(crate) mod lab_commands;
 mod name_mask;

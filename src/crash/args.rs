@@ -49,7 +49,7 @@ pub(crate) enum CrashVerb {
     /// anything.
     ///
     /// The test records one run, judges every state that a kill of that run can leave, and restarts the
-    /// program on those states. It also kills the program and its child processes for real. Each start gets
+    /// program on each of them. It does the same for a sample of second kills, during those restarts. It also kills the program and its child processes for real. Each start gets
     /// another number in BEACH_SEED. The program must exit within --wait, unless you give --service, and it
     /// must neither fail nor hang after a kill. The test stops the program before it
     /// changes an existing file outside the test's directory, and then exits with 4. To test power loss, use `power`.
@@ -217,8 +217,9 @@ pub(crate) struct BankArgs {
 /// The options that `run` and `bank` share.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct KillArgs {
-    /// How many times to start the worker, or how many starts a program's sample has [default: set by
-    /// --profile, or no limit with --duration]
+    /// How many times to start the worker. For a program, the number of real kills and of restarts after two
+    /// kills; the limits of its other work grow in proportion [default: set by --profile, or no limit with
+    /// --duration]
     #[arg(long, value_name = "N")]
     pub cycles: Option<u64>,
     /// The seed of the workload [default: random]
@@ -227,7 +228,7 @@ pub(crate) struct KillArgs {
     /// Start no new cycle after this time, like 90 or 2m
     #[arg(long, value_name = "SECS", value_parser = parse_seconds)]
     pub duration: Option<u64>,
-    /// The size of the test: ci makes 100 kills, or a sample of 60 for a program; full makes 2,000, and requires every kind of event
+    /// The size of the test: ci makes 100 kills, or 90 cycles for a program; full makes 2,000, and requires every kind of event
     /// to occur
     #[arg(long, value_enum, default_value_t)]
     pub profile: Profile,

@@ -1,5 +1,6 @@
 //! The four tests of the user's own program. Only `run` works on other systems than Linux.
 
+mod call_line;
 mod remarks;
 pub(super) mod replay;
 mod run;

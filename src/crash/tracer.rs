@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use crate::crash::command_line::CommandLine;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::sys::processes::{ChildProcess, ProcessGroup, was_killed};
@@ -51,6 +52,7 @@ pub(crate) struct SystemCall {
     /// For a write of more than a page to a file, the number of bytes up to a page boundary near its
     /// middle. A kill can end the write there.
     pub(crate) torn_size: Option<u64>,
+    pub(crate) process: CommandLine,
 }
 
 impl SystemCall {

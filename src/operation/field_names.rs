@@ -66,8 +66,54 @@ pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), Strin
     Ok(())
 }
 
+/// Whether a line of a program's output is an object that merely has a field `op`, as the lines of a log can.
+///
+/// Any other line is an operation or a faulty one. A crash test must refuse the latter, because it would
+/// otherwise take that write for a loss.
+pub(crate) fn is_log_line(line: &[u8]) -> bool {
+    let Ok(fields) = RawFields::parse(line) else { return false };
+    let Ok(Some(operation)) = fields.text("op") else { return true };
+    if check(&operation, &fields).is_ok() {
+        return false;
+    }
+
+    let names = || fields.0.iter().map(|(name, _)| name.strip_suffix("_b64").unwrap_or(name));
+    let has = |wanted: &str| names().any(|name| name == wanted);
+    let is_known =
+        |name: &str| COMMON.contains(&name) || FIELDS.iter().any(|(_, own)| own.contains(&name));
+    let is_write = match &*operation {
+        "put" | "put_if_absent" => has("key") && has("value"),
+        "del" | "incr" => has("key"),
+        "del_range" => has("from") || has("to"),
+        // The name may be wrong, as in `{"op":"delete","key":"a"}`.
+        _ => has("key") && names().all(is_known),
+    };
+    !is_write
+}
+
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_log_line_differs_from_an_operation_and_from_a_faulty_one() {
+        for (line, is_log) in [
+            (r#"{"level":"info","op":"startup"}"#, true),
+            (r#"{"op":"startup"}"#, true),
+            (r#"{"level":"info","op":"commit"}"#, true),
+            (r#"{"level":"info","op":"put","key":"a","ms":3}"#, true),
+            (r#"{"level":"info","op":"get","key":"a"}"#, true),
+            (r#"{"op":7}"#, true),
+            (r#"{"request":{"op":"put"}}"#, true),
+            (r#"{"op":"commit"}"#, false),
+            (r#"{"op":"put","key":"a"}"#, false),
+            (r#"{"op":"put","key":"a","value":"1","id":3}"#, false),
+            (r#"{"op":"del","key_b64":"YQ==","id":3}"#, false),
+            (r#"{"op":"delete","key":"a"}"#, false),
+            (r#"{"op":"put","key":"a"b"}"#, false),
+        ] {
+            assert_eq!(super::is_log_line(line.as_bytes()), is_log, "{line}");
+        }
+    }
+
     use crate::operation::parse_operation;
 
     const PUT: &str = r#""op":"put","key":"k","value":"v""#;

@@ -37,6 +37,7 @@ pub(crate) enum Need {
     PythonClients,
     Redis,
     Root,
+    Sanitizer,
     SecondFileSystem,
     Shells,
     OpenSsl,
@@ -74,6 +75,7 @@ impl Need {
             Need::PythonClients => "pip install -r tests/clients/requirements.txt",
             Need::Redis => "apt-get install redis-server",
             Need::Root => "run as root, with its capabilities",
+            Need::Sanitizer => "apt-get install gcc",
             Need::SecondFileSystem => {
                 "put TMPDIR on another file system than /dev/shm or the build"
             }

@@ -2,8 +2,8 @@
 
 use indicatif::HumanCount;
 
+use super::call_line::call_line;
 use super::fault_search::{FaultSearch, FaultTest, print_ending};
-use super::shared::{call_line, describe};
 use super::time_limit::{TimeLimit, explain_long_run};
 use crate::cli::{ByteString, CliResult, Output, ShutdownGuard, counted, fields, waiting};
 use crate::crash::args::TrialArgs;
@@ -158,7 +158,7 @@ fn line_of(failure: &FullDiskFailure, index: usize) -> String {
     let Some(Allocation { size, fitted: Some(fitted), .. }) =
         failure.run.observed.allocations.iter().find(is_affected)
     else {
-        return call_line(index, &describe(record, index), "");
+        return call_line(index, &record.describe(index), "");
     };
     let remark = match fitted {
         0 => "fails with ENOSPC".to_owned(),

@@ -1,7 +1,7 @@
 //! `beach-crash fsync-fails`: fails each sync in turn, and prints the report.
 
+use super::call_line::call_line;
 use super::fault_search::{FaultSearch, FaultTest, print_ending};
-use super::shared::{call_line, describe};
 use super::time_limit::{TimeLimit, explain_long_run};
 use crate::cli::{ByteString, CliResult, Output, ShutdownGuard, fields, waiting};
 use crate::crash::args::TrialArgs;
@@ -78,7 +78,7 @@ impl FaultTest for FsyncFails {
         calls.sort_unstable();
         for &index in &calls {
             let remark = if index == failed { "failed with EIO" } else { "" };
-            out.line(call_line(index, &describe(record, index), remark))?;
+            out.line(call_line(index, &record.describe(index), remark))?;
         }
         let status = print_ending(args, failure, &fix, kept, out)?;
 

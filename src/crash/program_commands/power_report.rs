@@ -3,17 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
+use super::call_line::{call_line, crash_line};
 use super::remarks;
 use super::replay::where_kept;
-use super::shared::{IGNORES_LINES, MORE_CAUSES, MORE_TIME, call_line, describe, end_violated};
+use super::shared::{IGNORES_LINES, MORE_CAUSES, MORE_TIME, end_violated};
 use crate::cli::{ByteString, CliResult, Output, Status, fields, plural};
 use crate::crash::args::TrialArgs;
 use crate::crash::states::{Cause, CauseKind, DiskModel, Effect, NodeKind, Record, SearchReport};
 use crate::crash::tester::kept_states::KeptState;
 use crate::crash::tracer::guard::Remarks;
 use crate::lab::error::TestError;
-
-const POWER_CUT: &str = "         -- power loss --";
 
 /// The result of a search.
 pub(super) enum Ending {
@@ -234,9 +233,9 @@ impl Report<'_> {
 
     /// Returns the lines that show the calls of a cause and the power cut.
     fn timeline(&self, cause: &Cause) -> Vec<String> {
-        let cut = POWER_CUT.to_owned();
+        let cut = crash_line("power loss");
         let line =
-            |index: usize, remark: &str| call_line(index, &describe(self.record, index), remark);
+            |index: usize, remark: &str| call_line(index, &self.record.describe(index), remark);
         let lacking = |index: usize| {
             line(
                 index,
@@ -305,10 +304,9 @@ impl Report<'_> {
             CauseKind::Gap { after, before } => {
                 let first = after + 1;
                 let last = before + 1;
-                let is_removal = self.record.calls[after].verb == "unlink";
                 let advice = match self.record.printed_line(after) {
                     Some(_) => format!("Print this line only after call {last} is on the disk"),
-                    None if is_removal => format!(
+                    None if self.can_removal_wait(after, before) => format!(
                         "Swap the steps, so that call {first} comes only after call {last} is on the disk. Otherwise make them one atomic step, such as a rename, or let recovery handle this state"
                     ),
                     None => format!(
@@ -323,9 +321,20 @@ impl Report<'_> {
         }
     }
 
+    /// Whether a call removes a file, and the calls after it, up to `last`, leave that name alone.
+    fn can_removal_wait(&self, index: usize, last: usize) -> bool {
+        let removal = &self.record.calls[index];
+        let removed = Path::new(&removal.path);
+        let changes = self.record.calls[index + 1..=last].iter();
+        let changes = changes.filter(|call| call.effect.sync_target().is_some());
+        let mut paths = changes.flat_map(|call| call.to.iter().chain([&call.path])).map(Path::new);
+        removal.verb == "unlink"
+            && !paths.any(|path| path.starts_with(removed) || removed.starts_with(path))
+    }
+
     /// Describes in one line a cause that does not make the test fail.
     fn brief_line(&self, kind: CauseKind) -> String {
-        let call = |index: usize| format!("call {} ({})", index + 1, describe(self.record, index));
+        let call = |index: usize| format!("call {} ({})", index + 1, self.record.describe(index));
         let detail = match kind {
             CauseKind::MissingSync { lost, harm }
             | CauseKind::UnorderedStores { lost, kept: harm } => {

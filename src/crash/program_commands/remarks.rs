@@ -41,7 +41,7 @@ fn sentences(remarks: &Remarks) -> Vec<String> {
     }
     if let Some(program) = &remarks.unprivileged_program {
         sentences.push(format!(
-            "{program} could not gain its privileges, because it was traced; if it needs them, run the whole test as root, or use `beach-crash run --no-trace`"
+            "{program} could not gain its privileges, because it was traced; if it needs them, run the whole test with the capability CAP_SYS_PTRACE, which root has outside a container, or use `beach-crash run --no-trace`"
         ));
     }
 

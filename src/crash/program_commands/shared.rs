@@ -1,7 +1,8 @@
 //! The parts of the command line and of the report that the tests which record a program share.
 
+use super::call_line::call_line;
 use super::replay::{TO_REPEAT, replay_command};
-use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields, plural};
+use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields};
 use crate::crash::INTERRUPT;
 use crate::crash::args::TrialArgs;
 use crate::crash::recorder::Recorded;
@@ -11,7 +12,6 @@ use crate::crash::tester::saved_test::Invocation;
 use crate::crash::tester::server::SERVER_DOWN;
 use crate::crash::tester::trial::{Trial, TrialOptions};
 use crate::crash::user_commands::parse_dump;
-use crate::text::excerpt;
 
 impl TrialArgs {
     /// Claims the directory, and runs the setup.
@@ -105,40 +105,8 @@ fn print_calls(record: &Record, out: &mut Output) -> CliResult<()> {
         let path = Some(&call.path).filter(|path| !path.is_empty());
         let line = record.printed_line(index).map(ByteString);
         out.report(fields!("call", number: index + 1, verb: call.verb, path, to: &call.to, offset, size, line))?;
-        out.line(call_line(index, &describe(record, index), ""))?;
+        out.line(call_line(index, &record.describe(index), ""))?;
     }
     out.line("")?;
     out.flush_stdout()
-}
-
-/// Formats the line of a call with this description.
-pub(super) fn call_line(index: usize, description: &str, remark: &str) -> String {
-    let separator = if remark.is_empty() { "" } else { "    " };
-    format!("{:>7}  {description}{separator}{remark}", index + 1)
-}
-
-pub(super) fn describe(record: &Record, index: usize) -> String {
-    let call = &record.calls[index];
-    let mut text = call.verb.to_owned();
-    if !call.path.is_empty() {
-        text += &format!(" {}", call.path);
-    }
-    if let Some(to) = &call.to {
-        text += &format!(" -> {to}");
-    }
-    match &call.effect {
-        Effect::Write { offset, bytes, .. } => {
-            text += &format!(", {} at offset {offset}", plural(bytes.len() as u64, "byte"));
-        }
-        Effect::Resize { size, .. } => text += &format!(" to {}", plural(*size, "byte")),
-        Effect::SetAttributes { attributes, .. } if call.verb == "chmod" => {
-            text += &format!(" to {:o}", attributes.mode);
-        }
-        _ => {
-            if let Some(line) = record.printed_line(index) {
-                text += &format!(" \"{}\"", excerpt(line));
-            }
-        }
-    }
-    text
 }

@@ -16,6 +16,7 @@ use super::plan::{Decision, Plan, Planner, Target};
 use super::replies::Replies;
 use super::space::{Allocation, Space};
 use super::{Disk, OnEvent, RecordEvent, unrecordable};
+use crate::crash::command_line::CommandLine;
 use crate::crash::states::{Call, Effect, NodeKind, Record, SyncScope};
 use crate::crash::tracer::boundary::Boundary;
 use crate::crash::tracer::calls::{Operation, RawCall, SET_EXTENDED_ATTRIBUTE, WriteRequest};
@@ -32,6 +33,7 @@ struct RunningCall {
     /// The number of calls that were recorded before it began.
     began: usize,
     allocation: Option<Allocation>,
+    process: CommandLine,
 }
 
 /// The facts about a run that its record lacks.
@@ -249,7 +251,9 @@ impl<'a> Recorder<'a> {
             Some(Allocation { fitted: Some(size), .. }) => Action::Shorten(size),
             _ => Action::Run,
         };
-        self.running.insert(thread, RunningCall { name, plan, operation, began, allocation });
+        let process = thread.command_line();
+        self.running
+            .insert(thread, RunningCall { name, plan, operation, began, allocation, process });
         Ok(action)
     }
 
@@ -305,7 +309,7 @@ impl<'a> Recorder<'a> {
             return;
         }
 
-        let RunningCall { name, plan, operation, began, allocation } = running;
+        let RunningCall { name, plan, operation, began, allocation, process } = running;
         let index = self.builder.call_count();
         let is_direct = matches!(plan, Plan::Write { is_direct: true, .. });
         let has_succeeded = matches!(result, Some(0..));
@@ -332,6 +336,7 @@ impl<'a> Recorder<'a> {
         if let Some(call) = self.builder.record.calls.get_mut(index) {
             call.system_call = Some(name);
             call.is_direct = is_direct;
+            call.process = process;
         }
     }
 

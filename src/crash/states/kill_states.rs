@@ -107,6 +107,22 @@ impl KillStates {
         self.record.calls.get(self.places[index].cut)
     }
 
+    pub(crate) fn record(&self) -> &Record {
+        &self.record
+    }
+
+    /// Returns the indexes of the calls that have added the states up to this one, with the last call first.
+    pub(crate) fn calls_before(&self, index: usize) -> impl Iterator<Item = usize> {
+        let places = self.places[..=index].iter().rev();
+        places.filter(|place| place.torn_at.is_none()).filter_map(|place| place.previous)
+    }
+
+    /// Returns the indexes of the calls that add the later states, beginning with an interrupted call.
+    pub(crate) fn calls_after(&self, index: usize) -> impl Iterator<Item = usize> {
+        let places = self.places[index + 1..].iter();
+        places.filter(|place| place.torn_at.is_none()).filter_map(|place| place.previous)
+    }
+
     pub(crate) fn is_halfway(&self, index: usize) -> bool {
         self.places[index].torn_at.is_some()
     }

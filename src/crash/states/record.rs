@@ -5,7 +5,10 @@ use std::ffi::OsString;
 use std::ops::Range;
 use std::path::PathBuf;
 
+use crate::crash::command_line::CommandLine;
 use crate::crash::name_mask::mask_name;
+use crate::text::excerpt;
+use crate::text::units::plural;
 use crate::vfs::sim::FileContent;
 
 /// The index of a file, directory, symbolic link or FIFO in [`Record::nodes`].
@@ -87,6 +90,8 @@ pub(crate) struct Call {
     pub(crate) system_call: Option<&'static str>,
     /// Whether the call is a write with `O_DIRECT`, which a kill does not interrupt.
     pub(crate) is_direct: bool,
+    /// The process that has made the system call.
+    pub(crate) process: CommandLine,
 }
 
 #[derive(Clone, Debug)]
@@ -163,6 +168,7 @@ impl Call {
             joins_previous: false,
             system_call: None,
             is_direct: false,
+            process: CommandLine::default(),
         }
     }
 
@@ -197,6 +203,33 @@ impl Record {
         let Effect::Print(range) = &self.calls[index].effect else { return None };
         let line = &self.printed[range.clone()];
         Some(line.strip_suffix(b"\n").unwrap_or(line))
+    }
+
+    /// Describes a call for a report, as in `write log, 4 bytes at offset 0`.
+    pub(crate) fn describe(&self, index: usize) -> String {
+        let call = &self.calls[index];
+        let mut text = call.verb.to_owned();
+        if !call.path.is_empty() {
+            text += &format!(" {}", call.path);
+        }
+        if let Some(to) = &call.to {
+            text += &format!(" -> {to}");
+        }
+        match &call.effect {
+            Effect::Write { offset, bytes, .. } => {
+                text += &format!(", {} at offset {offset}", plural(bytes.len() as u64, "byte"));
+            }
+            Effect::Resize { size, .. } => text += &format!(" to {}", plural(*size, "byte")),
+            Effect::SetAttributes { attributes, .. } if call.verb == "chmod" => {
+                text += &format!(" to {:o}", attributes.mode);
+            }
+            _ => {
+                if let Some(line) = self.printed_line(index) {
+                    text += &format!(" \"{}\"", excerpt(line));
+                }
+            }
+        }
+        text
     }
 
     /// Returns a text that is equal for calls of the same kind on files with similar names.

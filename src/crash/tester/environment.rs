@@ -19,6 +19,10 @@ pub(super) fn program_variables(
     java.push("\" ");
     java.push(env::var_os("JAVA_TOOL_OPTIONS").unwrap_or_default());
 
+    // The leak checker of AddressSanitizer attaches with ptrace, and a thread can have only one tracer.
+    let mut leak_checker = env::var_os("LSAN_OPTIONS").unwrap_or_default();
+    leak_checker.push(":detect_leaks=0");
+
     vec![
         ("TMPDIR", temporary()),
         ("TMP", temporary()),
@@ -27,6 +31,7 @@ pub(super) fn program_variables(
         ("PYTHONUNBUFFERED", "1".into()),
         ("PYTHONDONTWRITEBYTECODE", "1".into()),
         ("JAVA_TOOL_OPTIONS", java),
+        ("LSAN_OPTIONS", leak_checker),
         ("NODE_DISABLE_COMPILE_CACHE", "1".into()),
         ("npm_config_logs_dir", exempt("npm")),
         ("npm_config_update_notifier", "false".into()),

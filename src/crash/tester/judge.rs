@@ -202,6 +202,10 @@ impl<'a> Judge<'a> {
             return Err(TestError::NoVerdict(doubt.to_owned()));
         }
 
+        if self.kept_key_count(run.lines).is_some() {
+            return Ok(false);
+        }
+
         // Later operations may undo earlier ones, so the comparison gets ever more of the lines.
         let empty = empty_contents();
         let before = self.before.as_ref().unwrap_or(&empty);
@@ -218,6 +222,14 @@ impl<'a> Judge<'a> {
         }
         let why = "the starting contents already have every acknowledged write, so a lost write could not be detected; let the program put $BEACH_SEED into its values, and keep its data in its working directory";
         Err(TestError::NoVerdict(why.to_owned()))
+    }
+
+    /// Returns the number of starting keys, if there are some and these lines have no operation. Such a
+    /// program, like a compaction, must only keep those keys. Any key that it writes is unprinted.
+    pub(super) fn kept_key_count(&self, lines: &[u8]) -> Option<u64> {
+        let count = self.before.as_ref().ok()?.pairs.len() as u64;
+        let mut transcript = Transcript::default();
+        (count > 0 && transcript.feed(lines).is_ok() && transcript.printed() == 0).then_some(count)
     }
 
     pub(super) fn judged_count(&self) -> u64 {
@@ -391,7 +403,17 @@ impl Printed {
     }
 }
 
+impl WrongKeys {
+    pub(super) fn first_unprinted(&self) -> Option<&WrongKey> {
+        self.keys.iter().find(|key| key.kind == "unprinted")
+    }
+}
+
 impl Finding {
+    pub(super) fn is_acceptable(&self) -> bool {
+        matches!(self, Finding::Acceptable(_))
+    }
+
     /// Returns the text that explains a state that is not acceptable.
     pub(super) fn rejection(&self) -> Option<String> {
         let wrong = match self {

@@ -1,21 +1,29 @@
 //! Tests the user's own program at every point at which it could have been killed.
 //!
 //! A kill between two system calls leaves exactly the files that existed at that moment. One recorded
-//! run therefore contains every `state` that a kill of that run can leave. The test has four steps:
+//! run therefore contains every `state` that a kill of that run can leave. The test has five steps:
 //!
 //! 1. `first_run` runs the program once.
 //! 2. `search` judges every state of that run.
-//! 3. `search` restarts the program on the first state of each kind, and does the same to the recovery.
-//! 4. Each *cycle* of the sample restarts the program on a further state, or is one of the `real_kills`.
+//! 3. `search` restarts the program on each of those states, as far as the `budget` allows.
+//! 4. `search` judges a sample of the states that those restarts have passed through.
+//! 5. Each *cycle* restarts the program on a state of that sample, or is one of the `real_kills`.
 //!
 //! Without a record, only the real kills remain. Each start has a `plan`, and its `execution` is followed
-//! by a `monitor`. The rules in `verdict` then decide, with the help of a `control` if they need one.
+//! by a `monitor`. `judging` then gives the facts to the rules in `verdict`, makes each `control` that they
+//! need, and lets `explanation` put a failure into words.
 
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux records"))]
+mod budget;
 mod control;
 mod execution;
+mod explanation;
 mod first_run;
+mod judging;
 pub(crate) mod kill_point;
 mod monitor;
+#[cfg(target_os = "linux")]
+mod order;
 mod output;
 mod plan;
 mod real_kills;
@@ -41,14 +49,9 @@ use real_kills::RealKills;
 use report::{Counts, Cycle, KillReport, Violation};
 use state::State;
 
-/// The default number of cycles with a record, without one, and for each point of `--kill-at`.
-const SAMPLE_CYCLES: u64 = 60;
+/// The default number of cycles without a record, and for each point of `--kill-at`.
 const UNRECORDED_CYCLES: u64 = 100;
 const CYCLES_PER_POINT: u64 = 10;
-
-/// A sample of the default size ends after this time, once it has had [`SAMPLE_CYCLES_MIN`] cycles.
-const SAMPLE_TIME: Duration = Duration::from_secs(30);
-const SAMPLE_CYCLES_MIN: u64 = 12;
 
 /// The starts that are not cycles get seeds from this far beyond the first cycle's seed.
 const EXTRA_SEED_OFFSET: u64 = 1_000_000_000;
@@ -87,13 +90,16 @@ impl From<TestError> for Stop {
 
 type Step<T = ()> = Result<T, Stop>;
 
+fn no_verdict(reason: String) -> Stop {
+    Stop::Error(TestError::NoVerdict(reason))
+}
+
 /// A running test. Its caller takes the steps in the order of the methods. After a violation, the
 /// remaining steps do nothing, and [`KillTest::finish`] reports it.
 pub(crate) struct KillTest<'a> {
     options: &'a KillOptions<'a>,
     judge: Judge<'a>,
     began: Instant,
-    cycles_began: Option<Instant>,
     /// The starting contents.
     starting: Rc<State>,
     controls: Controls,
@@ -111,6 +117,10 @@ pub(crate) struct KillTest<'a> {
     has_announced: bool,
     /// Whether the check passes whatever the program has printed.
     ignores_lines: bool,
+    /// Whether the judge has rejected a state that came before the first one that it accepted.
+    has_excused: bool,
+    /// The `--cycles` that step 3 needs, if its budget has cut it short.
+    cycles_to_complete: Option<u64>,
 }
 
 impl<'a> KillTest<'a> {
@@ -137,7 +147,6 @@ impl<'a> KillTest<'a> {
             options,
             judge: Judge::new(trial, &contents)?,
             began: waiting::now(),
-            cycles_began: None,
             controls: Controls::default(),
             #[cfg(target_os = "linux")]
             search: search::Search::default(),
@@ -149,6 +158,8 @@ impl<'a> KillTest<'a> {
             runs_once: false,
             has_announced: false,
             ignores_lines: false,
+            has_excused: false,
+            cycles_to_complete: None,
         })
     }
 
@@ -157,7 +168,7 @@ impl<'a> KillTest<'a> {
         self.unless_violated(KillTest::make_first_run)
     }
 
-    /// Takes steps 2 and 3, and proves that they could have found a violation.
+    /// Takes steps 2 to 4, and proves that they could have found a violation.
     #[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux records"))]
     pub(crate) fn search(&mut self, on_progress: OnProgress<'_>) -> TestResult {
         self.unless_violated(|test| {
@@ -166,17 +177,19 @@ impl<'a> KillTest<'a> {
             test.judge_first_states(on_progress)?;
             test.expect_usable(&first)?;
             #[cfg(target_os = "linux")]
-            test.restart_on_each_kind(on_progress)?;
+            {
+                test.restart_after_one_kill(on_progress)?;
+                test.judge_after_two_kills(on_progress)?;
+            }
             Ok(test.prove(&first)?)
         })
     }
 
-    /// Runs one cycle of step 4. Returns `None` if there is no further cycle.
+    /// Runs one cycle of step 5. Returns `None` if there is no further cycle.
     pub(crate) fn next_cycle(&mut self) -> TestResult<Option<Cycle>> {
         if self.violation.is_some() || !self.has_next_cycle() {
             return Ok(None);
         }
-        self.cycles_began.get_or_insert_with(waiting::now);
         self.counts.cycles += 1;
         let number = self.counts.cycles;
         let seed = self.options.seed.wrapping_add(number - 1);
@@ -201,9 +214,7 @@ impl<'a> KillTest<'a> {
     /// Returns the result, and keeps the data of a violation.
     pub(crate) fn finish(mut self) -> TestResult<KillReport> {
         self.unless_violated(KillTest::end_real_kills)?;
-        if self.violation.is_none() {
-            self.judge.trial.expect_same_variables()?;
-        }
+        self.shorten_history()?;
         self.into_report()
     }
 
@@ -214,7 +225,7 @@ impl<'a> KillTest<'a> {
             return cycles;
         }
         Some(match kill_at.len() as u64 {
-            0 if self.why_unrecorded.is_none() => SAMPLE_CYCLES,
+            0 if self.why_unrecorded.is_none() => budget::DEFAULT_CYCLES,
             0 => UNRECORDED_CYCLES,
             point_count => CYCLES_PER_POINT * point_count,
         })
@@ -229,15 +240,7 @@ impl<'a> KillTest<'a> {
     }
 
     fn has_next_cycle(&self) -> bool {
-        let KillOptions { cycles, duration, .. } = *self.options;
-        let is_default_sample =
-            cycles.is_none() && duration.is_none() && self.why_unrecorded.is_none();
-        let is_sample_over = is_default_sample
-            && self.counts.cycles >= SAMPLE_CYCLES_MIN
-            && self.cycles_began.is_some_and(|began| began.elapsed() >= SAMPLE_TIME);
-
-        !is_sample_over
-            && !self.time_left().is_zero()
+        !self.time_left().is_zero()
             && self.cycle_count().is_none_or(|count| self.counts.cycles < count)
     }
 

@@ -43,6 +43,19 @@ pub(super) struct TestServer {
     dir: PathBuf,
 }
 
+/// A log that later starts of the server do not replace.
+pub(super) struct SavedLog {
+    path: PathBuf,
+    original: PathBuf,
+}
+
+impl SavedLog {
+    /// Makes this the server's log again.
+    pub(super) fn restore(self) -> TestResult {
+        fs::rename(&self.path, &self.original).map_err(TestError::file("rename", &self.path))
+    }
+}
+
 impl TestServer {
     pub(super) fn new(commands: ServerCommands, dir: PathBuf) -> TestServer {
         TestServer { commands, dir }
@@ -74,6 +87,13 @@ impl TestServer {
 
     pub(super) fn log_path(&self) -> PathBuf {
         self.dir.join(LOG_NAME)
+    }
+
+    pub(super) fn set_log_aside(&self) -> TestResult<SavedLog> {
+        let original = self.log_path();
+        let path = original.with_extension("saved");
+        fs::rename(&original, &path).map_err(TestError::file("rename", &original))?;
+        Ok(SavedLog { path, original })
     }
 
     /// Returns a message that quotes the log, unless the server came up at its last start.

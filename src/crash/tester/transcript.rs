@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::Attributes;
 use crate::lab::evidence::Replay;
-use crate::operation::{Operation, parse_operation};
+use crate::operation::{Operation, is_log_line, parse_operation};
 use crate::text::{ByteString, Encoding, fields};
 
 /// The number of bytes of a value that are kept for messages.
@@ -281,7 +281,7 @@ impl Transcript {
             && name.first().is_none_or(u8::is_ascii_whitespace)
         {
             self.confirm(&String::from_utf8_lossy(name.trim_ascii()), earlier);
-        } else if line.starts_with(b"{") && has(b"\"op\"") {
+        } else if line.starts_with(b"{") && has(b"\"op\"") && !is_log_line(line) {
             let name = if has(b"\"writer\"") { writer_name(line) } else { None };
             self.add_operation(name.unwrap_or_default(), parse_operation(line)?)?;
         }

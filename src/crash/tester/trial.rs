@@ -28,7 +28,6 @@ use super::snapshot::Snapshot;
 use super::tree;
 use super::workspace::{Workspace, sibling};
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::shell_command::quote;
 use crate::sys::scratch::ScratchDir;
 pub(super) use check_control::{FinishedRun, have_same_contents};
 #[cfg(target_os = "linux")]
@@ -189,20 +188,6 @@ impl<'a> Trial<'a> {
         self.kept.keep_copy(START_STATE, &self.starting.path(), &self.starting_lines)?;
         self.kept.keep_test(&file, &test)?;
         Ok(file)
-    }
-
-    /// Fails with [`TestError::NoVerdict`] if this is a replay that lacks variables of the original test.
-    /// The failure may have depended on them, so a pass would not show that it is gone.
-    pub(super) fn expect_same_variables(&self) -> TestResult {
-        let Origin::Replayed(replayed) = self.options.invocation.origin else { return Ok(()) };
-        let Some(names) = replayed.test.unset_variables() else { return Ok(()) };
-        let words: Vec<String> =
-            replayed.test.words_for(replayed.start_dir).iter().skip(1).map(quote).collect();
-        Err(TestError::NoVerdict(format!(
-            "the replay found no failure, but these variables of the original test are not set: {names}\n  set them, or, if they do not matter, run the test itself in {}: beach-crash {}",
-            replayed.start_dir.display(),
-            words.join(" ")
-        )))
     }
 
     pub(super) fn scripts(&self) -> ScriptFinder<'_> {

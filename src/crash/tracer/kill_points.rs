@@ -85,7 +85,13 @@ impl<'b, F> KillPoints<'b, F> {
             Operation::Write(request) => torn_size(thread, request),
             _ => None,
         };
-        Some(SystemCall { name, file, is_standard_output, torn_size })
+        Some(SystemCall {
+            name,
+            file,
+            is_standard_output,
+            torn_size,
+            process: thread.command_line(),
+        })
     }
 }
 

@@ -11,6 +11,7 @@ use rustix::process::{getegid, geteuid};
 
 use super::calls::{PathArgument, VECTOR_SIZE};
 use super::ptrace;
+use crate::crash::command_line::CommandLine;
 
 /// Paths whose meaning depends on the process that uses them, each with its place in `/proc/ID`.
 const OWN_PATHS: [(&str, &str); 7] = [
@@ -30,8 +31,9 @@ const SYMLINK_COUNT_MAX: usize = 40;
 const AIO_WRITE_COMMANDS: [u16; 4] = [1, 2, 3, 8];
 
 /// Why a test has no verdict if [`Tracee::is_hidden`] holds.
-pub(crate) const HIDDEN_PROCESS: &str = "a process of the program has made itself non-dumpable, so \
-    its calls cannot be examined; run the test as root, or leave out that step";
+pub(crate) const HIDDEN_PROCESS: &str = "a process of the program has changed its user or has made \
+    itself non-dumpable, so its calls cannot be examined; run the whole test as that user, or with the \
+    capability CAP_SYS_PTRACE, which root has outside a container, or leave out that step";
 
 /// The id of a traced thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +69,14 @@ impl Tracee {
     /// Returns the path of the program that the thread runs.
     pub(crate) fn program(self) -> io::Result<PathBuf> {
         fs::read_link(self.proc_path("exe"))
+    }
+
+    /// Returns the beginning of the words with which the thread's program was started.
+    pub(crate) fn command_line(self) -> CommandLine {
+        let mut bytes = [0; 128];
+        let size =
+            fs::File::open(self.proc_path("cmdline")).and_then(|it| it.read_at(&mut bytes, 0));
+        CommandLine::new(&bytes[..size.unwrap_or(0)])
     }
 
     /// Returns the thread's program if that is set-user-ID or set-group-ID, and runs without those

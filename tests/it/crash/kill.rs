@@ -5,6 +5,8 @@
 #[cfg(target_os = "linux")]
 mod controls;
 #[cfg(target_os = "linux")]
+mod coverage;
+#[cfg(target_os = "linux")]
 mod generated_jobs;
 #[cfg(target_os = "linux")]
 mod jobs;
@@ -16,6 +18,8 @@ mod outside;
 mod replay;
 #[cfg(target_os = "linux")]
 mod reports;
+#[cfg(target_os = "linux")]
+mod rules;
 #[cfg(target_os = "linux")]
 mod services;
 #[cfg(target_os = "linux")]
@@ -168,7 +172,10 @@ fn the_examples_for_testing_your_program_work() {
         panic!("{blocks:?}")
     };
     let out = yard.sh(honest, 0).out;
-    assert!(out.contains(" states passed; ") && out.contains("power loss was not tested"), "{out}");
+    assert!(
+        out.contains("one kill: restarted on all ") && out.contains("power loss was not tested"),
+        "{out}"
+    );
 
     let RunResult { out, err, .. } = yard.sh(hasty, 7);
     assert!(out.starts_with("lost \"order:1\"") && out.contains("acknowledged), found "), "{out}");
@@ -280,7 +287,9 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
     };
 
     for (options, script, code, why) in [
-        ("--cycles 3", "echo hello", 4, "no operation was acknowledged"),
+        ("--cycles 3", "echo hello", 4, "the program changed no file"),
+        ("--cycles 3", r"say a 1; printf 'a\t1\n' >> db", 4, "no operation was acknowledged"),
+        ("--cycles 3", r"printf 'a\t1\n' >> db", 4, "must print each operation"),
         ("--cycles 0 --no-trace", FINITE, 4, "was never killed"),
         ("--kill-at 2:0us", once, 4, "no cycle reached --kill-at 2:0us"),
         (
@@ -295,13 +304,13 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
             4,
             "(exit status: 3); the end of its standard error:\n  no such thing",
         ),
-        ("", r#"echo '{"op":"set"}'; sleep 60"#, 2, "line 1 of the program's output"),
+        ("", r#"echo '{"op":"set","key":"a"}'; sleep 60"#, 2, "line 1 of the program's output"),
         ("--cycles 2", "echo nonsense >> db", 2, "the output of --dump"),
     ] {
         check(options, script, code, why);
     }
     for (script, why) in
-        [("sleep 60", "no operation was acknowledged"), (buffered, "flush each line")]
+        [("say a 1; sleep 60", "no operation was acknowledged"), (buffered, "flush each line")]
     {
         let out = with_growing_wait(0.3, 4, why, |wait| {
             TestDir::new().attempt_kill_test(
@@ -342,17 +351,6 @@ fn no_child_process_outlives_beach_crash() {
     }
 }
 
-#[cfg(target_os = "linux")]
-#[test]
-fn a_database_that_a_kill_makes_unreadable_is_a_violation() {
-    let options = "--dump '[ ! -e db ] || grep . db' --kill-at 3:write:1";
-    let (objects, err) =
-        TestDir::new().kill_test(options, &endless(":", "[ $n != 3 ] || : > db"), 7);
-    assert!(err.contains("cannot be read after this kill: --dump failed"), "{err}");
-    assert!(err.contains("write (standard output), after ok number 3"), "{err}");
-    assert_eq!(objects.last().expect("a summary")["violations"], 1);
-}
-
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_dump_that_hangs_after_a_kill_is_a_violation() {
@@ -382,18 +380,8 @@ fn the_recovery_of_the_program_is_killed_too() {
     assert!(err.contains("openat (db), before its first ok"), "{err}");
     yard.sh(repeat_command(&err), 7);
 
-    let (_, err) = TestDir::new().kill_test(&format!("{dump} --cycles 0"), script, 7);
+    let (_, err) = TestDir::new().kill_test(dump, script, 7);
     assert!(err.contains("then the next start, killed at"), "{err}");
-}
-
-/// The second execution prints nothing, and restores a value that the first had replaced.
-#[cfg(target_os = "linux")]
-#[test]
-fn a_key_that_goes_back_to_an_older_value_is_lost() {
-    let undo = "if [ -s db ]; then head -n 1 db > old; mv old db; exit; fi";
-    let script = format!("{undo}; {}", endless(":", ":"));
-    let (objects, err) = TestDir::new().kill_test(&format!("{FILE} --kill-at 3:any:1"), &script, 7);
-    assert!(objects[2]["kind"] == "lost" && !err.contains("flush"), "{objects:?} {err}");
 }
 
 /// Once in 300 writes, the first script moves its file away and back, and the second prints `ok`
@@ -529,25 +517,6 @@ fn sigstop_pauses_a_traced_process() {
         until [ -e resumed ]; do kill -CONT $!; sleep 0.01; done"#;
     let script = format!("{pause}\n{}", endless(":", ":"));
     TestDir::new().kill_test(&format!("{FILE} --cycles 1 --kill-at 1:any:1"), &script, 0);
-}
-
-/// The script takes a lock for each update, and waits for ever if a kill has left the lock behind.
-#[cfg(target_os = "linux")]
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_program_that_hangs_after_a_kill_is_a_violation() {
-    for (start, report) in
-        [(":", "echo counted"), ("echo starting", "echo counted"), ("echo starting >> log", ":")]
-    {
-        let update =
-            format!("until mkdir lock; do sleep 0.1; done; echo 1 > total; rmdir lock; {report}");
-        let yard = TestDir::new();
-        let script = format!("{start}; while :; do {update}; done");
-        let (_, err) = yard.kill_test("--dir scratch --check true --service --wait 2", &script, 7);
-        assert!(err.contains("the program hangs"), "{script}: {err}");
-        let err = yard.sh(repeat_command(&err), 7).err;
-        assert!(err.contains("the program hangs"), "{script}: {err}");
-    }
 }
 
 /// The script needs six seconds until its first change.

@@ -50,8 +50,8 @@ fn the_states_before_the_cycles_share_a_line_and_a_long_name_keeps_its_end() {
     let test = "beach-crash run --pretty --cycles 1 --setup ': > a' --check '! grep garbled a'";
     let shown = printed(&TestDir::new(), &format!("{test} -- sh -c 'echo 1 >> a; echo 2 >> a'"), 0);
     let lines: Vec<&str> = shown.lines().collect();
-    assert_eq!(lines[0], "Before the cycles, the test judged 2 states, and made 2 restarts.");
-    assert!(lines[2].ends_with("ok") && shown.contains("all 2 states passed; "), "{shown}");
+    assert_eq!(lines[0], "Before the cycles, the test judged 4 states, and made 2 restarts.");
+    assert!(lines[2].ends_with("ok") && shown.contains("restarted on all 2 states; "), "{shown}");
 }
 
 #[test]

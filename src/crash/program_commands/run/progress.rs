@@ -45,7 +45,7 @@ pub(super) fn run_cycles(
     let mut view = EvidenceView::new(args, Some(options.trial.criterion), out);
     let counts = test.counts();
     if view.is_shown() && counts.first_start_kills > 0 && test.violation().is_none() {
-        let states = plural(counts.first_start_kills, "state");
+        let states = plural(counts.first_start_kills + counts.two_kill_judged, "state");
         let restarts = plural(counts.restarts, "restart");
         out.line(format_args!(
             "Before the cycles, the test judged {states}, and made {restarts}."

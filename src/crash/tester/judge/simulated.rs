@@ -41,17 +41,19 @@ pub(crate) struct StateJudge<'a> {
 impl<'a> StateJudge<'a> {
     /// `record` is a run of the program that met no fault.
     pub(crate) fn new(trial: Trial<'a>, record: &Record) -> TestResult<StateJudge<'a>> {
-        if let Method::Compare(_) = *trial.method
-            && parse(&record.printed, trial.began_ms)?.confirmed == 0
+        let starting = Contents::Recorded(record.starting_state());
+        let judge = Judge::new(trial, &starting)?;
+        if judge.compares_keys()
+            && parse(&record.printed, judge.trial.began_ms)?.confirmed == 0
+            && judge.kept_key_count(&record.printed).is_none()
         {
             let why = "the program acknowledged no operation; with --db or --dump, it must print each operation before issuing it, and a line `ok` once it is acknowledged";
             return Err(TestError::NoVerdict(why.to_owned()));
         }
 
-        let starting = Contents::Recorded(record.starting_state());
         Ok(StateJudge {
             starting_hash: starting.hash(),
-            judge: Judge::new(trial, &starting)?,
+            judge,
             unjudged_count: 0,
             judged: HashSet::new(),
         })
@@ -156,10 +158,7 @@ impl<'a> StateJudge<'a> {
         let unfinished_line = &first.observed.unfinished_line;
         let doubt = doubt.or((!unfinished_line.is_empty()).then_some(UNFINISHED_LINE));
         let run = FinishedRun { lines, unfinished_line, exit_code, doubt, has_restarts: false };
-        let ignores_lines =
-            self.judge.prove(&Contents::Recorded(first.record.final_state()), &run)?;
-        self.judge.trial.expect_same_variables()?;
-        Ok(ignores_lines)
+        self.judge.prove(&Contents::Recorded(first.record.final_state()), &run)
     }
 }
 

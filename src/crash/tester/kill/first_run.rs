@@ -2,10 +2,10 @@
 
 use std::rc::Rc;
 
+use super::explanation::{HOW_TO_PRINT, never_passed};
 use super::plan::Plan;
 use super::state::{Ending, State};
-use super::verdict::{HOW_TO_PRINT, no_verdict};
-use super::{KillTest, Step};
+use super::{KillTest, Step, no_verdict};
 use crate::crash::tester::commands::LEFT_PROCESS;
 use crate::crash::tester::judge::Finding;
 use crate::crash::tester::output_pattern::{BUFFERED, UNFINISHED_LINE};
@@ -19,7 +19,7 @@ impl KillTest<'_> {
     /// Takes step 1. With `--kill-at`, there is no first run.
     pub(super) fn make_first_run(&mut self) -> Step {
         let starting = Rc::clone(&self.starting);
-        starting.was_accepted.set(matches!(self.examine(&starting)?, Finding::Acceptable(_)));
+        starting.was_accepted.set(self.examine(&starting)?.is_acceptable());
         if !self.options.kill_at.is_empty() {
             return Ok(());
         }
@@ -28,23 +28,19 @@ impl KillTest<'_> {
         let first = self.start_first(Plan { time_limit, is_strict: true, ..self.whole_plan() })?;
         self.controls.runs.push(Rc::clone(&first));
         let start = first.last_start();
-        if start.server_failure.is_some() || start.has_exited() {
-            self.judge_ending(&starting, &first)?;
-        } else if self.time_left().is_zero() {
+        // A check that is wrong without a kill would reject the earlier states for the same reason.
+        if start.server_failure.is_some() || matches!(start.ending, Ending::Exited(_)) {
+            self.judge_start(&starting, &first)?;
+        } else if !start.has_exited() && self.time_left().is_zero() {
             let seconds = self.options.wait.as_secs_f64();
             return Err(no_verdict(format!(
                 "--duration ended the first run before the program had exited or used up --wait ({seconds} s); raise --duration, or, for a service, lower --wait"
             )));
-        } else if self.options.is_service {
+        } else if !start.has_exited() && self.options.is_service {
             self.judge.trial.runner.guard.expect_no_data_outside(Runs::Latest)?;
         }
 
-        // A check that is wrong without a kill would reject the earlier states for the same reason.
-        if let Ending::Exited(_) = start.ending {
-            self.judge_data(&starting, &first)?;
-        } else {
-            self.examine(&first)?;
-        }
+        self.examine(&first)?;
         Ok(self.expect_data_inside()?)
     }
 
@@ -58,7 +54,7 @@ impl KillTest<'_> {
 
     /// Fails unless the first run has ended as it should, and has left acceptable data.
     pub(super) fn expect_usable(&mut self, first: &Rc<State>) -> Step {
-        self.judge_data(&Rc::clone(&self.starting), first)?;
+        self.judge_start(&Rc::clone(&self.starting), first)?;
         let start = first.last_start();
         if !start.has_exited() && !self.options.is_service {
             let seconds = self.options.wait.as_secs_f64();
@@ -73,7 +69,7 @@ impl KillTest<'_> {
 
         self.expect_writes(first)?;
         if let Finding::Rejected(why) | Finding::NotCreated(why) = self.examine(first)? {
-            return Err(self.never_passed(&why));
+            return Err(no_verdict(never_passed(&self.judge, &why)));
         }
         Ok(())
     }
@@ -81,7 +77,10 @@ impl KillTest<'_> {
     /// Fails unless the starts that have led to a state have written something that a kill could lose.
     pub(super) fn expect_writes(&self, state: &State) -> TestResult {
         let starts = &state.starts;
-        if self.judge.compares_keys() && starts.iter().all(|it| it.lines.acknowledged == 0) {
+        if self.judge.compares_keys()
+            && starts.iter().all(|it| it.lines.acknowledged == 0)
+            && self.judge.kept_key_count(&state.printed.text).is_none()
+        {
             let errors = starts.last().map_or("", |start| &start.errors);
             return Err(TestError::NoVerdict(format!(
                 "no operation was acknowledged; {HOW_TO_PRINT}; for any other program, give --check COMMAND{errors}"
@@ -129,6 +128,7 @@ impl KillTest<'_> {
             self.counts.unchanged = observed.unchanged;
         }
         let lines = &state.printed.text;
+        self.counts.kept_keys = self.judge.kept_key_count(lines);
         let run =
             FinishedRun { lines, unfinished_line, exit_code: None, doubt, has_restarts: true };
         self.ignores_lines = self.judge.prove(&state.contents, &run)?;

@@ -8,8 +8,12 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::output::LineCounts;
+use crate::crash::command_line::CommandLine;
 use crate::crash::name_mask::mask_name;
 use crate::crash::tracer::SystemCall;
+
+/// A report shows this many calls before a kill.
+pub(super) const CALLS_BEFORE_KILL: usize = 3;
 
 /// When to kill the program: at the `trigger`, after the program has printed `ok` a total of `oks`
 /// times. With `--check`, every printed line counts as an `ok`.
@@ -97,6 +101,7 @@ impl FromStr for KillPoint {
 pub(crate) struct ShownCall {
     pub(crate) name: &'static str,
     pub(crate) file: Option<CallFile>,
+    pub(crate) process: CommandLine,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,7 +125,7 @@ impl ShownCall {
                 path => CallFile::Path(path.to_owned()),
             }
         });
-        ShownCall { name: call.name, file }
+        ShownCall { name: call.name, file, process: call.process.clone() }
     }
 
     /// Returns a text that is equal for calls with the same name on files with similar names.
@@ -158,6 +163,26 @@ pub(crate) struct KillSite {
     /// The call that the kill has prevented. For a timed kill, the last call that had started.
     pub(crate) call: Option<ShownCall>,
     pub(super) lines: LineCounts,
+    /// The calls around the kill, in order. Without tracing, there are none.
+    pub(crate) nearby: Vec<NearbyCall>,
+}
+
+/// A call shortly before or after a kill.
+#[derive(Clone, Debug)]
+pub(crate) struct NearbyCall {
+    /// The call's position in the record, or among the calls at which a real kill can fall.
+    pub(crate) index: usize,
+    pub(crate) description: String,
+    pub(crate) process: CommandLine,
+    pub(crate) progress: CallProgress,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CallProgress {
+    Made,
+    Interrupted,
+    NotMade,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -226,7 +251,7 @@ impl fmt::Display for KillSite {
             return Ok(());
         }
         match &self.call {
-            Some(ShownCall { name: "store", file: Some(file) }) => {
+            Some(ShownCall { name: "store", file: Some(file), .. }) => {
                 write!(f, "at a store to the mapped file {file}, {position}")
             }
             Some(call) if self.is_halfway() => {
@@ -260,7 +285,7 @@ mod tests {
             let point: KillPoint = point.parse().unwrap();
             let place = SitePlace::Real { point, next_call: None };
             let lines = LineCounts { oks: point.oks, acknowledged: 0, in_flight: Some(0) };
-            let site = KillSite { place, call: None, lines };
+            let site = KillSite { place, call: None, lines, nearby: Vec::new() };
             assert_eq!(site.to_string(), expected);
         }
     }

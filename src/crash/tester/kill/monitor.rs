@@ -2,10 +2,13 @@
 //!
 //! The monitor reads no clock. Each moment is the time since the program's start.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
-use super::kill_point::{KillPoint, KillSite, KillTrigger, ShownCall, SitePlace};
+use super::kill_point::{
+    CALLS_BEFORE_KILL, CallProgress, KillPoint, KillSite, KillTrigger, NearbyCall, ShownCall,
+    SitePlace,
+};
 use super::output::ProgramOutput;
 use super::plan::{Goal, Plan, Target};
 use super::state::Ending;
@@ -35,7 +38,8 @@ pub(super) struct Monitor {
     calls_since_armed: CallCounts,
     calls_since_ok: CallCounts,
     pub(super) calls: CallCounts,
-    pub(super) last_call: Option<ShownCall>,
+    /// The last calls that have begun.
+    recent_calls: VecDeque<ShownCall>,
 
     last_kind: String,
     /// How often each kind of change has followed each other kind.
@@ -74,7 +78,7 @@ impl Monitor {
             calls_since_armed: CallCounts::default(),
             calls_since_ok: CallCounts::default(),
             calls: CallCounts::default(),
-            last_call: None,
+            recent_calls: VecDeque::new(),
             last_kind: String::new(),
             repetitions: HashMap::new(),
             has_repeated: false,
@@ -135,7 +139,10 @@ impl Monitor {
         for counts in [&mut self.calls, &mut self.calls_since_armed, &mut self.calls_since_ok] {
             *counts.0.entry(name).or_default() += 1;
         }
-        self.last_call = Some(call);
+        if self.recent_calls.len() > CALLS_BEFORE_KILL {
+            self.recent_calls.pop_front();
+        }
+        self.recent_calls.push_back(call);
 
         let is_call = |wanted: Option<&str>, number| {
             wanted.is_none_or(|it| it == name) && self.calls_since_armed.of(wanted) == number
@@ -228,9 +235,31 @@ impl Monitor {
         }
         Ending::Killed(KillSite {
             place: SitePlace::Real { point: KillPoint { oks, trigger }, next_call },
-            call: self.last_call.clone(),
+            call: self.recent_calls.back().cloned(),
             lines: self.output.counts,
+            nearby: self.nearby_calls(trigger),
         })
+    }
+
+    fn nearby_calls(&self, trigger: KillTrigger) -> Vec<NearbyCall> {
+        let first_index = self.calls.of(None) as usize - self.recent_calls.len();
+        let made = |(call, index): (&ShownCall, usize)| NearbyCall {
+            index,
+            description: call.to_string(),
+            process: call.process.clone(),
+            progress: CallProgress::Made,
+        };
+        let mut calls: Vec<NearbyCall> =
+            self.recent_calls.iter().zip(first_index..).map(made).collect();
+
+        if let Some(last) = calls.last_mut() {
+            last.progress = match trigger {
+                KillTrigger::Call(..) => CallProgress::NotMade,
+                KillTrigger::Halfway(..) => CallProgress::Interrupted,
+                KillTrigger::Delay(_) => CallProgress::Made,
+            };
+        }
+        calls
     }
 
     fn point(&self) -> Option<KillPoint> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::KillTest;
 use super::kill_point::KillPoint;
-use super::state::State;
+use super::state::{Ending, State};
 
 /// A service is stopped after this many changes of a file and writes to standard output.
 const SERVICE_STEPS_MAX: u64 = 10_000;
@@ -85,7 +85,11 @@ impl KillTest<'_> {
         };
         let first = first.last_start();
         let compares_keys = self.judge.compares_keys();
-        if extent == Extent::Whole || (first.has_exited() && !compares_keys) {
+        // A recovery may prepare harm that only a rare step carries out, such as the next periodic save.
+        let follows_whole_run = !first.has_exited()
+            && state.starts.len() == 1
+            && matches!(killed.ending, Ending::Late | Ending::Idle);
+        if extent == Extent::Whole || follows_whole_run || (first.has_exited() && !compares_keys) {
             return self.whole_plan();
         }
 

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::explanation::never_passed;
 use super::kill_point::{KillPoint, KillTrigger};
 use super::plan::{Extent, Plan, Target};
 use super::state::State;
-use super::verdict::no_verdict;
-use super::{KillTest, Step};
+use super::{KillTest, Step, no_verdict};
 use crate::crash::tester::judge::Finding;
 use crate::crash::tracer::guard::Runs;
 use crate::lab::SeededRng;
@@ -118,14 +118,17 @@ impl KillTest<'_> {
             return Err(no_verdict(self.describe_unreached_points()));
         }
         let are_all_early = self.options.kill_at.iter().all(|point| point.oks == 0);
-        if self.judge.compares_keys() && self.counts.operations == 0 && are_all_early {
+        let has_nothing_to_lose = self.judge.compares_keys()
+            && self.counts.operations == 0
+            && self.judge.kept_key_count(&richest.printed.text).is_none();
+        if has_nothing_to_lose && are_all_early {
             let why = "--kill-at ended each start before its first `ok`; put a later point first, as in --kill-at 1:any:1,0:any:1";
             return Err(no_verdict(why.to_owned()));
         }
         if let Finding::Rejected(why) | Finding::NotCreated(why) = self.examine(&richest)?
             && !self.judge.has_command_passed()
         {
-            return Err(self.never_passed(&why));
+            return Err(no_verdict(never_passed(&self.judge, &why)));
         }
         self.judge.trial.runner.guard.expect_no_data_outside(Runs::All)?;
         self.expect_writes(&richest)?;

@@ -8,7 +8,9 @@ use parking_lot::Mutex;
 
 use super::KillTest;
 use super::execution::Process;
-use super::kill_point::{CallFile, KillSite, ShownCall, SitePlace};
+use super::kill_point::{
+    CALLS_BEFORE_KILL, CallFile, CallProgress, KillSite, NearbyCall, ShownCall, SitePlace,
+};
 use super::output::LineCounts;
 use super::plan::Plan;
 use super::state::{Ending, Start, State};
@@ -18,6 +20,9 @@ use crate::crash::tester::judge::Contents;
 use crate::crash::tracer::boundary::Boundary;
 use crate::lab::error::{TestError, TestResult};
 use crate::runtime::waiting;
+
+/// A report shows this many calls that a kill has prevented.
+const CALLS_AFTER_KILL: usize = 2;
 
 pub(super) struct Recording {
     /// The state on which the program was started. It is also the first of `states`.
@@ -128,6 +133,7 @@ impl Recording {
                 place: SitePlace::Recorded { index, is_halfway: self.states.is_halfway(index) },
                 call: Some(shown(next_call)),
                 lines: start.lines,
+                nearby: self.nearby_calls(index),
             });
         }
 
@@ -136,6 +142,30 @@ impl Recording {
         state.is_finished = self.start.has_succeeded() && self.states.has_last_files(index);
         state.was_accepted.set(self.first_accepted.get().is_some_and(|first| first <= index));
         Rc::new(state)
+    }
+
+    /// Returns the calls that have led to a state, and the next ones. Only calls that add a state count.
+    fn nearby_calls(&self, index: usize) -> Vec<NearbyCall> {
+        let record = self.states.record();
+        let nearby = |call_index: usize, progress| NearbyCall {
+            index: call_index,
+            description: record.describe(call_index),
+            process: record.calls[call_index].process.clone(),
+            progress,
+        };
+
+        let made = self.states.calls_before(index).take(CALLS_BEFORE_KILL);
+        let mut calls: Vec<NearbyCall> = made.map(|it| nearby(it, CallProgress::Made)).collect();
+        calls.reverse();
+        let mut progress = CallProgress::NotMade;
+        if self.states.is_halfway(index) {
+            progress = CallProgress::Interrupted;
+        }
+        for call_index in self.states.calls_after(index).take(CALLS_AFTER_KILL) {
+            calls.push(nearby(call_index, progress));
+            progress = CallProgress::NotMade;
+        }
+        calls
     }
 }
 
@@ -150,5 +180,6 @@ fn shown(call: &Call) -> ShownCall {
         Effect::Print(_) => CallFile::StandardOutput,
         _ => CallFile::Path(call.path.clone()),
     };
-    ShownCall { name: call.system_call.unwrap_or(call.verb), file: Some(file) }
+    let name = call.system_call.unwrap_or(call.verb);
+    ShownCall { name, file: Some(file), process: call.process.clone() }
 }

@@ -1,4 +1,4 @@
-//! Saves the starts that have led to a violation, and makes them again.
+//! Saves the starts that have led to a violation, and makes them again, also to find a shorter history.
 //!
 //! A replay does not judge the kept state itself, because a repaired program may no longer leave it.
 
@@ -11,10 +11,14 @@ use super::plan::{Extent, Target};
 use super::report::Counts;
 use super::state::{Start, State};
 use super::{KillTest, Step, Stop};
+use crate::crash::tester::server::{SavedLog, TestServer};
 use crate::lab::error::{TestError, TestResult};
 
 /// The number of attempts at real kills, whose place can depend on timing and on the order of threads.
 const ATTEMPTS: usize = 10;
+
+/// A history is shortened to at most this many of its last kills.
+const SHORTENED_KILLS_MAX: usize = 3;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SavedStart {
@@ -55,6 +59,38 @@ impl KillTest<'_> {
             test.counts = Counts { starts: test.counts.starts, ..counts };
             Ok(())
         })
+    }
+
+    /// Replaces the violation with one that needs only the last of its kills, if there is one. Real kills
+    /// continue on each other's data, so most of a history is often irrelevant.
+    pub(super) fn shorten_history(&mut self) -> TestResult {
+        let Some(violation) = self.violation.as_ref().filter(|_| self.options.kill_at.is_empty())
+        else {
+            return Ok(());
+        };
+        let starts = violation.starts();
+        let saved: Vec<SavedStart> = starts.iter().map(|start| SavedStart::of(start)).collect();
+        let kills: Vec<usize> =
+            (1..starts.len()).filter(|it| starts[*it].site().is_some()).collect();
+
+        // The report quotes the server's log, which each further start replaces.
+        let log =
+            self.judge.trial.runner.server.as_ref().map(TestServer::set_log_aside).transpose()?;
+        let counts = self.counts;
+        for first in kills.into_iter().rev().take(SHORTENED_KILLS_MAX) {
+            // The second attempt prefers a call to a delay.
+            let result = self.repeat_once(&saved[first..], /* attempt */ 1);
+            self.counts = Counts { starts: self.counts.starts, ..counts };
+            match result {
+                Ok(_) | Err(Stop::Error(TestError::NoVerdict(_))) => {}
+                Err(Stop::Error(error)) => return Err(error),
+                Err(Stop::Violation(shorter)) => {
+                    self.violation = Some(shorter);
+                    return Ok(());
+                }
+            }
+        }
+        log.map_or(Ok(()), SavedLog::restore)
     }
 
     /// Returns false if a start has waited for its point in vain, as each further attempt would.
@@ -101,9 +137,7 @@ impl KillTest<'_> {
         let Some(recording) = recording.filter(|it| index < it.last_index()) else {
             return Ok(None);
         };
-        let state = recording.state(index);
-        self.judge_recorded(&recording, index, &state)?;
-        Ok(Some(state))
+        self.judge_recorded(&recording, index).map(Some)
     }
 
     #[cfg(not(target_os = "linux"))]

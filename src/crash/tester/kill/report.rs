@@ -28,8 +28,18 @@ pub(crate) struct Counts {
     /// The number of those states that were judged.
     pub(crate) first_start_kills: u64,
     /// The number of those that came before the first state that was accepted.
-    #[serde(skip)]
     pub(crate) first_start_early: u64,
+    /// The number of the early ones in which the program had printed a line.
+    pub(crate) first_start_early_with_line: u64,
+    /// The number of the first run's states that got a restart.
+    pub(crate) first_start_restarts: u64,
+    /// The numbers of the states that those restarts have passed through: all, the judged ones, and those
+    /// that got a restart.
+    pub(crate) two_kill_states: u64,
+    pub(crate) two_kill_judged: u64,
+    pub(crate) two_kill_restarts: u64,
+    /// The number of starting keys, if the program prints no operation, and must only keep them.
+    pub(crate) kept_keys: Option<u64>,
     pub(crate) restarts: u64,
     pub(crate) operations: u64,
     /// The numbers of keys that the first run has given a new value, and their old value again.
@@ -83,6 +93,10 @@ pub(crate) struct KillReport {
     pub(crate) why_unrecorded: Option<String>,
     pub(crate) runs_once: bool,
     pub(crate) ignores_lines: bool,
+    /// Whether the judge has rejected a state that came before the first one that it accepted.
+    pub(crate) has_excused: bool,
+    /// The `--cycles` with which each state of the first run gets a restart, if some have had none.
+    pub(crate) cycles_to_complete: Option<u64>,
 }
 
 impl Cycle {
@@ -161,6 +175,7 @@ impl KillTest<'_> {
             failure = Some((*violation, kept));
         }
 
+        let is_complete = self.counts.first_start_restarts == self.counts.first_start_states;
         Ok(KillReport {
             counts: Counts { states: self.judge.judged_count(), ..self.counts },
             failure,
@@ -170,6 +185,8 @@ impl KillTest<'_> {
             why_unrecorded: self.why_unrecorded,
             runs_once: self.runs_once,
             ignores_lines: self.ignores_lines,
+            has_excused: self.has_excused,
+            cycles_to_complete: self.cycles_to_complete.filter(|_| !is_complete),
         })
     }
 

@@ -1,321 +1,354 @@
 //! Decides whether a start of the program, or the state that it has left, is a violation.
 //!
+//! [`decide`] starts no process, reads no clock and touches no file. If its [`Facts`] do not settle the
+//! matter, it names the [`Control`] that it needs, and `judging` then asks again with that result. The
+//! numbers of the rules are those of the table in `docs/crash-testing.md`.
+//!
 //! Invariant: a failure is a violation only if a kill explains it. The exception is a wrong key or a
 //! corrupt store, which no mistake in the use of the test can cause.
 
-use std::rc::Rc;
+/// What is known about a start, and about the states before and after it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Facts {
+    pub(super) past: Past,
+    /// Whether the files before the start are those that a job has left when it succeeded.
+    pub(super) was_finished: bool,
+    /// Whether the judge has accepted an earlier state of this history.
+    pub(super) was_accepted: bool,
+    pub(super) start: Outcome,
 
-use super::plan::Extent;
-use super::report::Violation;
-use super::state::{Ending, State, describe};
-use super::{KillTest, Step, Stop};
-use crate::crash::tester::commands::LEFT_PROCESS;
-use crate::crash::tester::judge::{BE_STABLE, Finding, WrongKeys};
-use crate::lab::error::{TestError, TestResult};
-use crate::text::units::plural;
-
-pub(super) const HOW_TO_PRINT: &str = "the program must print each operation before issuing it, print a line `ok` once it is acknowledged, and flush each line (python3 -u, stdbuf -oL)";
-const ACCEPT_NORMAL_RUNS: &str =
-    "correct the check or the program, so that runs without a kill pass";
-
-pub(super) fn no_verdict(reason: String) -> Stop {
-    Stop::Error(TestError::NoVerdict(reason))
+    pub(super) is_declared_service: bool,
+    /// Whether `--kill-at` names the kills.
+    pub(super) has_named_kills: bool,
+    pub(super) compares_keys: bool,
+    pub(super) answers: Answers,
 }
 
-/// Like [`no_verdict`], for a reason that concerns the last start before a state.
-fn no_verdict_on(state: &State, reason: &str) -> Stop {
-    no_verdict(format!("{}: {reason}", describe(&state.starts)))
+/// The starts before the one that is judged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Past {
+    Nothing,
+    OnlyExits,
+    Kill,
 }
 
-fn violation(before: &Rc<State>, after: &Rc<State>, what: String) -> Stop {
-    Stop::Violation(Box::new(Violation::new(before, after, what)))
+/// What one start has done.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outcome {
+    pub(super) end: End,
+    pub(super) is_server_down: bool,
+    pub(super) has_changed_file: bool,
+    /// Whether it has printed an `ok`, or with `--check`, any line.
+    pub(super) has_acknowledged: bool,
 }
 
-fn indented(text: &str) -> String {
-    text.replace('\n', "\n  ")
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    /// The test has cut the start short.
+    Killed,
+    Succeeded,
+    /// The program has succeeded, and the test has then killed its server.
+    ServerKilled,
+    Failed,
+    /// The program has changed no file for `--wait`.
+    Idle,
+    /// The program has used up its time, or its steps.
+    Late,
 }
 
-impl KillTest<'_> {
-    /// Restarts the program on a state, and judges that.
-    pub(super) fn restart(
-        &mut self,
-        before: &Rc<State>,
-        seed: u64,
-        extent: Extent,
-    ) -> Step<Rc<State>> {
-        let after = self.watch(before, seed, self.restart_plan(before, extent))?;
-        self.judge_restart(before, &after, seed)
+/// The judge's finding on the state after the start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Data {
+    Acceptable,
+    /// The dump fails as it does on the starting contents, and nothing has been acknowledged.
+    NotCreated,
+    Rejected,
+    ServerDown,
+    Corrupt,
+    WrongKeys,
+    /// A key has a value that was never printed, and the program has never shown that it flushes its lines.
+    UnannouncedKeys,
+}
+
+/// A question whose answer may need a process. The field of [`Answers`] with the same name explains it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Control {
+    Data,
+    IsStable,
+    HasCheckPassed,
+    IsJob,
+    Undisturbed,
+    IsUndisturbedAcceptable,
+    AlwaysAcknowledges,
+    FallsIdle,
+    HasAllLines,
+    PassesWithAllLines,
+    AreLinesConstant,
+    DoOwnLinesFit,
+    NextStart,
+}
+
+/// The results of the controls that have been made.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Answers {
+    pub(super) data: Option<Data>,
+    /// Whether the judge rejects the state a second time too.
+    pub(super) is_stable: Option<bool>,
+    /// Whether the check or the dump has ever succeeded.
+    pub(super) has_check_passed: Option<bool>,
+
+    /// Whether an undisturbed first run exits.
+    pub(super) is_job: Option<bool>,
+    /// The last of as many undisturbed runs as the history has starts.
+    pub(super) undisturbed: Option<Outcome>,
+    /// Whether the judge accepts the state after those runs.
+    pub(super) is_undisturbed_acceptable: Option<bool>,
+    /// Whether each of those runs succeeds, and acknowledges something.
+    pub(super) always_acknowledges: Option<bool>,
+    /// Whether an undisturbed service stops changing files.
+    pub(super) falls_idle: Option<bool>,
+
+    /// Whether the history has printed every line of an undisturbed first run.
+    pub(super) has_all_lines: Option<bool>,
+    /// Whether the judge accepts the files after the start with the lines of that first run.
+    pub(super) passes_with_all_lines: Option<bool>,
+    /// Whether it accepts those lines after a run with another seed, and after a second run.
+    pub(super) are_lines_constant: Option<bool>,
+    /// Whether the files of that first run have everything that the history has acknowledged.
+    pub(super) do_own_lines_fit: Option<bool>,
+    pub(super) next_start: Option<NextStart>,
+}
+
+/// The result of one more undisturbed start, on the state after the start that is judged.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NextStart {
+    pub(super) has_acknowledged: bool,
+    pub(super) passes_with_all_lines: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Pass,
+    /// The judge has rejected the state, but the program may not have created its files yet.
+    Early,
+    /// The job has failed on its own final files, as it does without a kill.
+    RunsOnce,
+    Violation(Harm),
+    NoVerdict(Doubt),
+    Needs(Control),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Harm {
+    ServerDown,
+    Fails,
+    ServiceExits,
+    Hangs,
+    RejectedAfterKill,
+    RejectedAfterRestart,
+    /// The judge has accepted no state of the history, although a restart has had its time.
+    NeverAccepted,
+    Corrupt,
+    WrongKeys,
+    ChangesNoFile,
+    AcknowledgesNothing,
+    LeavesWorkUndone,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Doubt {
+    ServerDown,
+    FirstRunFails,
+    LaterRunFails,
+    CannotResume,
+    JobUnfinished,
+    ControlUnfinished,
+    RejectedInControl,
+    RejectedWithoutKill,
+    CheckNeverPassed,
+    UnannouncedKeys,
+    UnstableCheck,
+}
+
+/// The result of a group of rules. `Ok` leaves the matter to the next group.
+type Ruling<T = ()> = Result<T, Verdict>;
+
+/// Applies the rules in order. The first one that has an objection wins.
+pub(super) fn decide(facts: &Facts) -> Verdict {
+    let ruling = judge_end(facts).and_then(|()| judge_data(facts)).and_then(|()| judge_work(facts));
+    ruling.err().unwrap_or(Verdict::Pass)
+}
+
+fn need<T>(answer: Option<T>, control: Control) -> Ruling<T> {
+    answer.ok_or(Verdict::Needs(control))
+}
+
+fn judge_end(facts: &Facts) -> Ruling {
+    let Facts { start, answers, .. } = facts;
+    if start.end == End::Killed {
+        return Ok(());
+    }
+    let follows_kill = facts.past == Past::Kill;
+    let is_job = || need(answers.is_job, Control::IsJob);
+    let undisturbed = || need(answers.undisturbed, Control::Undisturbed);
+
+    // Rule 1: the server must come up.
+    if start.is_server_down {
+        return Err(server_down(follows_kill));
     }
 
-    /// Like [`KillTest::judge_start`]. A restart that was stopped before the check had passed may not have
-    /// created its files yet, so it is made again, and gets as much time as the first run.
-    pub(super) fn judge_restart(
-        &mut self,
-        before: &Rc<State>,
-        after: &Rc<State>,
-        seed: u64,
-    ) -> Step<Rc<State>> {
-        self.judge_start(before, after)?;
-        if matches!(after.last_start().ending, Ending::Stopped) && !after.was_accepted.get() {
-            return self.restart(before, seed, Extent::Whole);
+    // Rule 2: the program must not fail. A service can end only by a kill, so it needs no control.
+    if start.end == End::Failed {
+        if facts.past == Past::Nothing {
+            return Err(Verdict::NoVerdict(Doubt::FirstRunFails));
         }
-        Ok(Rc::clone(after))
+        let fails_without_kill = is_job()? && !undisturbed()?.has_succeeded();
+        return Err(match (fails_without_kill, facts.was_finished) {
+            (true, true) => Verdict::RunsOnce,
+            (true, false) => Verdict::NoVerdict(Doubt::CannotResume),
+            (false, _) if follows_kill => Verdict::Violation(Harm::Fails),
+            (false, _) => Verdict::NoVerdict(Doubt::LaterRunFails),
+        });
     }
 
-    /// Judges the start that has led from one state to the next.
-    pub(super) fn judge_start(&mut self, before: &Rc<State>, after: &Rc<State>) -> Step {
-        self.judge_ending(before, after)?;
-        if self.runs_once && !after.last_start().has_succeeded() && before.is_finished {
-            return Ok(());
-        }
-        self.judge_data(before, after)?;
-
-        // Rule 5: a restart must not leave out all work.
-        let start = after.last_start();
-        let had_time = !matches!(start.ending, Ending::Killed(_) | Ending::Stopped);
-        let is_unfinished = before.follows_kill() && !before.is_finished;
-        if had_time && is_unfinished && !start.has_changed_file {
-            let control = self.control(after.starts.len())?;
-            let control = control.last_start();
-            let has_failed = control.has_exited() && !control.has_succeeded();
-            if control.has_changed_file && !has_failed {
-                let does = if start.has_exited() { "exits with 0" } else { "runs" };
-                return Err(violation(
-                    before,
-                    after,
-                    format!(
-                        "after the kill, the program {does} without doing its work: it changes no file, although a second start does otherwise"
-                    ),
-                ));
-            }
-        }
-        Ok(())
+    // Rule 3: a service must not exit at all.
+    if start.has_exited() && facts.is_declared_service && follows_kill && !is_job()? {
+        return Err(Verdict::Violation(Harm::ServiceExits));
     }
 
-    /// Judges how the last start has ended. The first rule that applies wins.
-    pub(super) fn judge_ending(&mut self, before: &Rc<State>, after: &Rc<State>) -> Step {
-        let start = after.last_start();
-        let errors = &start.errors;
-        if let Ending::Killed(_) | Ending::Stopped = start.ending {
-            return Ok(());
-        }
-
-        // Rule 1: the server must come up.
-        if let Some(why) = &start.server_failure {
-            return Err(server_down(before, after, before.follows_kill(), why));
-        }
-
-        // Rule 2: the program must not fail, and a service must not exit at all.
-        if let Ending::Exited(status) = start.ending
-            && !status.success()
-        {
-            return self.judge_failure(before, after, &format!("({status}){errors}"));
-        }
-
-        if start.has_exited()
-            && self.options.is_service
-            && before.follows_kill()
-            && !self.is_job()?
-        {
-            let what = format!(
-                "the service exits with 0 after the kill, and keeps running without one{errors}"
-            );
-            return Err(violation(before, after, what));
-        }
-
-        // Rule 3: the program must not hang. A service may be idle, if it falls idle without a kill too.
-        if matches!(start.ending, Ending::Idle) && before.follows_kill() {
-            let hangs = if self.is_job()? {
-                !matches!(self.control(after.starts.len())?.last_start().ending, Ending::Idle)
-            } else {
-                !self.falls_idle(after)?
-            };
-            if hangs {
-                let seconds = self.options.wait.as_secs_f64();
-                return Err(violation(
-                    before,
-                    after,
-                    format!(
-                        "the program hangs: it has changed no file for {seconds} s (see --wait), which does not happen without a kill{errors}"
-                    ),
-                ));
-            }
-        }
-
-        // Rule 4: a job must finish. A point of `--kill-at` that it has not reached is reported later.
-        if !start.has_exited() && self.options.kill_at.is_empty() && self.is_job()? {
-            let why = format!(
-                "the job did not finish within --wait; if it needs longer, raise --wait{errors}"
-            );
-            let has_left_process = matches!(start.ending, Ending::LeftProcess);
-            return Err(no_verdict_on(after, if has_left_process { LEFT_PROCESS } else { &why }));
-        }
-        Ok(())
-    }
-
-    /// Judges a start that has exited with an error. A service can end only by a kill, so it needs no control.
-    fn judge_failure(&mut self, before: &Rc<State>, after: &Rc<State>, how: &str) -> Step {
-        if before.starts.is_empty() {
-            let trial = &self.judge.trial;
-            let advice = trial.scripts().program_advice(how, trial.options.program);
-            return Err(no_verdict(format!("the program failed {how}{advice}")));
-        }
-
-        let count = after.starts.len();
-        if self.is_job()? && !self.control(count)?.last_start().has_succeeded() {
-            if before.is_finished {
-                self.runs_once = true;
-                return Ok(());
-            }
-            return Err(no_verdict_on(
-                after,
-                &format!(
-                    "the job runs only once, and failed to finish the killed run {how}\n  let the job exit with 0 once its work is done, and finish a killed run"
-                ),
-            ));
-        }
-        if !before.follows_kill() {
-            let advice = "correct the program or --setup, so that each run exits with 0";
-            return Err(no_verdict_on(after, &format!("the program failed {how}\n  {advice}")));
-        }
-        Err(violation(
-            before,
-            after,
-            format!("the program fails after the kill, and not without one {how}"),
-        ))
-    }
-
-    /// Judges the data of a state.
-    pub(super) fn judge_data(&mut self, before: &Rc<State>, after: &Rc<State>) -> Step {
-        let ending = &after.last_start().ending;
-        let is_cut_short = matches!(ending, Ending::Killed(_) | Ending::Stopped)
-            || (before.starts.is_empty() && !after.last_start().has_exited());
-        let may_be_early = is_cut_short && !after.was_accepted.get();
-
-        let finding = self.examine(after)?;
-        let stop = match &finding {
-            Finding::Acceptable(observed) => {
-                after.was_accepted.set(true);
-                after.observed.set(Some(*observed));
-                return Ok(());
-            }
-            Finding::NotCreated(_) if may_be_early => return Ok(()),
-            Finding::Rejected(_) if may_be_early && !self.judge.compares_keys() => return Ok(()),
-            Finding::Rejected(why) | Finding::NotCreated(why) => {
-                self.judge_rejection(before, after, why)?
-            }
-            Finding::ServerDown(why) => server_down(before, after, after.follows_kill(), why),
-            Finding::Corrupt(why) => {
-                violation(before, after, format!("the database cannot be read: {why}"))
-            }
-            Finding::WrongKeys(wrong) => self.judge_keys(before, after, wrong),
-        };
-        let Stop::Violation(mut violation) = stop else { return Err(stop) };
-
-        // The repetition also leaves the check's output and the server's log for the report.
-        self.judge.forget(&after.contents, &after.printed);
-        if let Finding::Acceptable(_) = self.examine(after)? {
-            let rejection = indented(&finding.rejection().unwrap_or_default());
-            return Err(no_verdict(format!(
-                "the check rejected a state, and then accepted the same state: {rejection}\n  {BE_STABLE}"
-            )));
-        }
-        violation.check_output = self.judge.trial.runner.failure_output.take();
-        Err(Stop::Violation(violation))
-    }
-
-    /// Judges a failure of the check or the dump. Directly after a kill, it is a violation. After an exit,
-    /// the earlier kills are to blame only if as many runs without a kill leave acceptable data.
-    fn judge_rejection(
-        &mut self,
-        before: &Rc<State>,
-        after: &Rc<State>,
-        why: &str,
-    ) -> TestResult<Stop> {
-        let compares_keys = self.judge.compares_keys();
-        let rejection = |when: &str| {
-            if compares_keys {
-                return format!("the database cannot be read {when}: {why}");
-            }
-            format!("the check fails {when}:\n  {}", indented(why))
-        };
-
-        let has_exited = matches!(after.last_start().ending, Ending::Exited(_));
-        if has_exited && after.follows_kill() {
-            let count = after.starts.len();
-            let control = self.control(count)?;
-            let runs = format!("after {} without a kill", plural(count as u64, "run"));
-            if !control.last_start().has_exited() {
-                let when =
-                    "after the restart, and a run without a kill did not finish within --wait";
-                return Ok(no_verdict_on(after, &(rejection(when) + "\n  raise --wait")));
-            }
-            if let Finding::Acceptable(_) = self.examine(&control)? {
-                let when = format!("after the restart, but not {runs}");
-                return Ok(violation(before, after, rejection(&when)));
-            }
-            let reason = rejection(&format!("also {runs}"));
-            return Ok(no_verdict_on(after, &format!("{reason}\n  {ACCEPT_NORMAL_RUNS}")));
-        }
-
-        if !self.judge.has_command_passed() {
-            return Ok(self.never_passed(why));
-        }
-        if has_exited {
-            let reason = rejection("without a kill");
-            return Ok(no_verdict_on(after, &format!("{reason}\n  {ACCEPT_NORMAL_RUNS}")));
-        }
-        let is_after_restart = !after.was_accepted.get() && !before.starts.is_empty();
-        let when = if is_after_restart { "even after the restart" } else { "after this kill" };
-        Ok(violation(before, after, rejection(when)))
-    }
-
-    fn judge_keys(&self, before: &Rc<State>, after: &Rc<State>, wrong: &WrongKeys) -> Stop {
-        let mut notes = wrong.notes.clone();
-        if let Some(key) = wrong.keys.iter().find(|key| key.kind == "unprinted") {
-            if !self.has_announced {
-                notes.insert(
-                    0,
-                    format!("{key}; {HOW_TO_PRINT}; for any other program, give --check COMMAND"),
-                );
-                return no_verdict_on(after, &notes.join("\n  "));
-            }
-            notes.push(format!("lines may be missing from the output: {HOW_TO_PRINT}"));
-        }
-        if wrong.may_mix_writers {
-            let note = r#"if threads write concurrently, each needs a "writer":"NAME" and its own `ok NAME`"#;
-            notes.push(note.to_owned());
-        }
-
-        let what = format!("{} wrong", plural(wrong.keys.len() as u64, "key"));
-        let keys = wrong.keys.clone();
-        Stop::Violation(Box::new(Violation { keys, notes, ..Violation::new(before, after, what) }))
-    }
-
-    /// Returns the reason for no verdict if the check or the dump has always failed.
-    pub(super) fn never_passed(&self, why: &str) -> Stop {
-        let advice = self.judge.trial.scripts().advice(why);
-        no_verdict(if self.judge.compares_keys() {
-            format!(
-                "the dump has not worked in this run: {why}\n  correct --dump, so that it succeeds after a normal run{advice}"
-            )
+    // Rule 4: the program must not hang. It may fall idle, if it does so without a kill too.
+    if start.end == End::Idle && follows_kill {
+        let is_usual = if is_job()? {
+            undisturbed()?.end == End::Idle
         } else {
-            let why = indented(why);
-            format!(
-                "the check has not passed in this run, so it may reject correct data too:\n  {why}\n  {ACCEPT_NORMAL_RUNS}{advice}"
-            )
-        })
+            need(answers.falls_idle, Control::FallsIdle)?
+        };
+        if !is_usual {
+            return Err(Verdict::Violation(Harm::Hangs));
+        }
     }
 
-    pub(super) fn examine(&mut self, state: &State) -> TestResult<Finding> {
-        self.judge.examine_once(&state.contents, &state.printed, state.follows_kill())
+    // Rule 5: a job must finish. A point of `--kill-at` that it has not reached is reported later.
+    if !start.has_exited() && !facts.has_named_kills && is_job()? {
+        return Err(Verdict::NoVerdict(Doubt::JobUnfinished));
     }
+    Ok(())
 }
 
-/// Judges a server that has not come up.
-fn server_down(before: &Rc<State>, after: &Rc<State>, follows_kill: bool, why: &str) -> Stop {
+fn judge_data(facts: &Facts) -> Ruling {
+    let Facts { start, answers, .. } = facts;
+    let is_cut_short =
+        start.end == End::Killed || (facts.past == Past::Nothing && !start.has_exited());
+    let may_be_early = is_cut_short && !facts.was_accepted;
+
+    let verdict = match need(answers.data, Control::Data)? {
+        Data::Acceptable => return Ok(()),
+        // Rule 1 holds for the check's server too.
+        Data::ServerDown => server_down(facts.past == Past::Kill || start.end != End::Succeeded),
+
+        // Rule 6: the check may fail until the program has created its files.
+        Data::NotCreated if may_be_early => Verdict::Early,
+        Data::Rejected if may_be_early && !facts.compares_keys => Verdict::Early,
+        Data::Rejected | Data::NotCreated => judge_rejection(facts)?,
+
+        // Rule 9: a corrupt store or a wrong key needs no control.
+        Data::Corrupt => Verdict::Violation(Harm::Corrupt),
+        Data::WrongKeys => Verdict::Violation(Harm::WrongKeys),
+        Data::UnannouncedKeys => Verdict::NoVerdict(Doubt::UnannouncedKeys),
+    };
+
+    // Rule 10: the judge must repeat its answer.
+    if matches!(verdict, Verdict::Violation(_)) && !need(answers.is_stable, Control::IsStable)? {
+        return Err(Verdict::NoVerdict(Doubt::UnstableCheck));
+    }
+    Err(verdict)
+}
+
+fn judge_rejection(facts: &Facts) -> Ruling<Verdict> {
+    let answers = &facts.answers;
+    let has_exited = facts.start.end == End::Succeeded;
+
+    // Rule 7: after an exit, the earlier kills are to blame only if the data is right without them.
+    if has_exited && facts.past == Past::Kill {
+        if !need(answers.undisturbed, Control::Undisturbed)?.has_exited() {
+            return Ok(Verdict::NoVerdict(Doubt::ControlUnfinished));
+        }
+        if !need(answers.is_undisturbed_acceptable, Control::IsUndisturbedAcceptable)? {
+            return Ok(Verdict::NoVerdict(Doubt::RejectedInControl));
+        }
+        return Ok(Verdict::Violation(Harm::RejectedAfterRestart));
+    }
+
+    // Rule 8: directly after a kill, a rejection counts if the check can pass at all.
+    Ok(if !need(answers.has_check_passed, Control::HasCheckPassed)? {
+        Verdict::NoVerdict(Doubt::CheckNeverPassed)
+    } else if has_exited {
+        Verdict::NoVerdict(Doubt::RejectedWithoutKill)
+    } else if !facts.was_accepted && facts.past != Past::Nothing {
+        Verdict::Violation(Harm::NeverAccepted)
+    } else {
+        Verdict::Violation(Harm::RejectedAfterKill)
+    })
+}
+
+/// Judges whether a restart has done the work that a kill has left unfinished.
+fn judge_work(facts: &Facts) -> Ruling {
+    let Facts { start, answers, .. } = facts;
+    if start.end == End::Killed || facts.past != Past::Kill || facts.was_finished {
+        return Ok(());
+    }
+    let next_start = || need(answers.next_start, Control::NextStart);
+
+    // Rule 11: the restart must change a file, if an undisturbed start does.
+    if !start.has_changed_file {
+        let control = need(answers.undisturbed, Control::Undisturbed)?;
+        if control.has_changed_file && control.end != End::Failed {
+            return Err(Verdict::Violation(Harm::ChangesNoFile));
+        }
+    }
+    if !start.has_succeeded() {
+        return Ok(());
+    }
+
+    // Rule 12: a job must acknowledge something, if every undisturbed start does. A restart may only
+    // clean up, so this rule and the next give the job one more start.
+    if !start.has_acknowledged
+        && need(answers.always_acknowledges, Control::AlwaysAcknowledges)?
+        && !next_start()?.has_acknowledged
+    {
+        return Err(Verdict::Violation(Harm::AcknowledgesNothing));
+    }
+
+    // Rule 13: an exit with 0 claims everything that an undisturbed run acknowledges. That is fair only
+    // if those lines depend neither on the seed nor on the history, as the number of a new row can.
+    let is_work_undone = answers.are_lines_constant != Some(false)
+        && !need(answers.has_all_lines, Control::HasAllLines)?
+        && !need(answers.passes_with_all_lines, Control::PassesWithAllLines)?
+        && need(answers.are_lines_constant, Control::AreLinesConstant)?
+        && need(answers.do_own_lines_fit, Control::DoOwnLinesFit)?
+        && !next_start()?.passes_with_all_lines;
+    if is_work_undone {
+        return Err(Verdict::Violation(Harm::LeavesWorkUndone));
+    }
+    Ok(())
+}
+
+fn server_down(follows_kill: bool) -> Verdict {
     if follows_kill {
-        return violation(before, after, indented(why));
+        return Verdict::Violation(Harm::ServerDown);
     }
-    no_verdict(indented(why) + "\n  correct --server and --ready, or raise --wait")
+    Verdict::NoVerdict(Doubt::ServerDown)
 }
+
+impl Outcome {
+    fn has_succeeded(self) -> bool {
+        matches!(self.end, End::Succeeded | End::ServerKilled)
+    }
+
+    fn has_exited(self) -> bool {
+        self.has_succeeded() || self.end == End::Failed
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -85,7 +85,10 @@ print('saved')",
     let without_capability = r#"[ "$(id -u)" != 0 ] || set -- setpriv --bounding-set -sys_ptrace"#;
     let RunResult { err, .. } =
         trial.sh(&format!(r#"{without_capability}; "$@" beach-crash power {SCRIPTS}"#), 4);
-    assert!(err.contains("has made itself non-dumpable"), "{err}");
+    assert!(
+        err.contains("has made itself non-dumpable") && err.contains("CAP_SYS_PTRACE"),
+        "{err}"
+    );
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Tests of programs and checks with which a pass, or a failure, could mean nothing.
 
+use super::{FILE, TESTS};
 use crate::support::TestDir;
+use crate::support::skips::{Need, has};
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
@@ -26,62 +28,10 @@ fn an_early_kill_does_not_hide_the_later_steps_of_a_job_that_runs_once() {
 }
 
 #[test]
-fn a_failed_start_is_a_violation_only_if_a_second_start_works_without_a_kill() {
-    let options = "--dir scratch --check true --cycles 4";
-    let work = "mkdir lock || exit 1; echo row >> log; echo saved";
-    let (_, err) = TestDir::new().kill_test(options, &format!("{work}; rmdir lock"), 7);
-    assert!(err.contains("fails after the kill, and not without one"), "{err}");
-    TestDir::new().kill_test(options, work, 4);
-}
-
-#[test]
-fn a_job_that_runs_once_passes_only_if_every_killed_run_can_be_finished() {
-    let options = "--dir d --setup 'echo 1 > a' --check 'test -s a -o -s b'";
-    let job = "echo begin; cp a b || exit 1; rm a; echo done";
-    let (objects, _) = TestDir::new().kill_test(options, job, 0);
-    assert_eq!(objects.last().expect("a summary")["runs_once"], true);
-
-    let (_, err) = TestDir::new().kill_test(options, &format!("[ ! -e b ] || exit 1; {job}"), 4);
-    assert!(err.contains("failed to finish the killed run"), "{err}");
-}
-
-#[test]
 fn data_that_is_moved_in_from_outside_is_restored() {
     let options = "--dir d --cycles 2 --check '[ -e a -a -e b ] || [ ! -e a -a ! -e b ]'";
     let script = "for name in a b; do [ -e $name ] || { echo 1 > ../new; mv ../new $name; }; done";
     TestDir::new().kill_test(options, script, 7);
-}
-
-/// The client always finishes, so the only kill is that of its server. The faulty servers lose
-/// their file `db` at each start, or refuse to start with it.
-#[test]
-fn the_kill_of_a_server_counts_after_its_client_has_exited() {
-    let client = r"say k $BEACH_SEED; printf 'k\t%s\n' $BEACH_SEED >> db; echo ok";
-    let check = "--check '! grep -q ok $BEACH_PRINTED || test -s db'";
-    for fault in ["rm -f db", "[ ! -s db ] || exit 1"] {
-        for criterion in [check, super::FILE] {
-            let server = format!("--server '{fault}; echo $$ > ../pid; exec sleep 1000'");
-            let options = format!(
-                "--dir d --ignore pid {server} --ready 'kill -0 $(cat ../pid)' {criterion}"
-            );
-            let trial = TestDir::new();
-            let (_, err) = trial.kill_test(&options, client, 7);
-            trial.sh("test -e d.failed/2.log", 0);
-            assert!(err.contains("the first start"), "{fault}, {criterion}: {err}");
-        }
-    }
-}
-
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn the_stale_lock_of_a_service_is_a_violation_even_behind_a_wrapper() {
-    let service = "mkdir lock || exit 1; trap 'rmdir lock; exit 0' TERM
-        while :; do echo row >> log; echo saved; sleep 0.05; done";
-    for script in [service, &format!("({service}); exit $?")] {
-        let (_, err) =
-            TestDir::new().kill_test("--dir d --service --wait 2 --check true", script, 7);
-        assert!(err.contains("fails after the kill, and not without one"), "{err}");
-    }
 }
 
 #[test]
@@ -100,9 +50,67 @@ fn a_lost_delete_is_called_a_resurrection() {
     assert!(err.contains("wrong without any crash"), "{err}");
 }
 
+/// Removing a file after it has been created again would lose the new data.
 #[test]
-fn an_early_removal_gets_the_advice_to_swap_the_steps() {
+fn an_early_removal_gets_the_advice_to_swap_the_steps_unless_its_name_is_used_again() {
     let test = "beach-crash power --dir d --setup 'echo 1 > a' --check 'test -s a -o -s b'";
-    let out = TestDir::new().sh(&format!("{test} -- sh -c 'rm a; echo 1 > b; sync b .'"), 7).out;
-    assert!(out.contains("Swap the steps"), "{out}");
+    for (create, may_swap) in [
+        ("echo 1 > b; sync b", true),
+        ("echo 1 > a; sync a", false),
+        ("echo 1 > c; sync c; mv c a", false),
+    ] {
+        let out = TestDir::new().sh(&format!("{test} -- sh -c 'rm a; {create}; sync .'"), 7).out;
+        assert_eq!(out.contains("Swap the steps"), may_swap, "{out}");
+    }
+}
+
+/// The job prints no operation, and rewrites its file like a compaction. The faulty one does that in place.
+#[test]
+fn a_job_that_must_only_keep_the_existing_keys_gets_a_verdict_from_every_test() {
+    let options = format!(r#"--setup 'printf "a\t1\na\t2\n" > db' {FILE}"#);
+    let trial = TestDir::new();
+    for test in TESTS {
+        trial.write_script("tail -n 1 db > new && sync new && mv new db && sync .");
+        let out = trial.sh(&format!("beach-crash {test} {options} -- sh w.sh"), 0).out;
+        assert_eq!(out.contains("each kill left the 1 key"), test == TESTS[0], "{out}");
+        trial.sh(&format!("beach-crash {test} {FILE} -- sh -c 'echo 1 > new; sync new'"), 4);
+    }
+    for test in &TESTS[..3] {
+        trial.write_script(r#"last=$(tail -n 1 db); echo "$last" > db; sync db"#);
+        trial.sh(&format!("beach-crash {test} {options} -- sh w.sh"), 7);
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn beach_compact_keeps_the_keys_of_a_store_in_every_test() {
+    let trial = TestDir::new();
+    trial.sh(
+        "for value in old new; do beach --db shop put tide $value; beach --db shop flush; done",
+        0,
+    );
+    for test in TESTS {
+        trial.sh(&format!("beach-crash {test} --db shop -- beach compact"), 0);
+    }
+}
+
+#[test]
+fn a_log_line_with_the_field_op_is_no_operation() {
+    let job = r#"echo '{"level":"info","op":"startup"}'; say k $BEACH_SEED; printf 'k\t%s\n' $BEACH_SEED >> db; echo ok"#;
+    TestDir::new().kill_test(&format!("--cycles 1 {FILE}"), job, 0);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_program_with_addresssanitizer_is_tested() {
+    let trial = TestDir::new();
+    let save = r#"FILE *f = fopen("new", "w"); return fputs("1", f) < 0 || fclose(f) || rename("new", "total");"#;
+    trial.file("save.c", format!("#include <stdio.h>\nint main(void) {{ {save} }}\n"));
+    let build = "cc -fsanitize=address save.c -o save && ./save";
+    if has(Need::Sanitizer, &format!("cd '{}' && {build}", trial.path("").display())) {
+        trial.sh(
+            "beach-crash run --cycles 1 --setup 'echo 0 > total' --check 'test -s total' -- ./save",
+            0,
+        );
+    }
 }

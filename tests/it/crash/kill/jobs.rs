@@ -3,59 +3,18 @@
 use super::{repeat_command, with_growing_wait};
 use crate::support::TestDir;
 
-const NO_DUPLICATES: &str =
+pub(super) const NO_DUPLICATES: &str =
     "--setup 'echo 0 > done; : > out' --check '! sort out | uniq -d | grep .'";
 
 /// Returns a job that appends a row, saves its position, and then runs `after_row`. A kill between
 /// the first two steps repeats a row, unless `prologue` cuts the output back.
-fn import(prologue: &str, row_count: u64, after_row: &str) -> String {
+pub(super) fn import(prologue: &str, row_count: u64, after_row: &str) -> String {
     format!(
         "n=$(cat done); {prologue}
         while [ $n -lt {row_count} ]; do
             n=$((n + 1)); echo $((n + 100)) >> out; echo $n > new; mv new done; {after_row}
         done"
     )
-}
-
-#[test]
-fn corruption_after_the_restart_names_the_kill_and_keeps_the_data() {
-    let trial = TestDir::new();
-    let (_, err) =
-        trial.kill_test(&format!("--dir d {NO_DUPLICATES}"), &import("", 3, "echo saved"), 7);
-
-    assert!(err.contains("the first start, killed at the system call openat (new)"), "{err}");
-    assert_eq!(trial.sh("cat d.failed/1/out d.failed/2/out", 0).out, "101\n101\n101\n102\n103\n");
-    trial.sh(repeat_command(&err), 7);
-}
-
-#[test]
-fn a_check_that_rejects_two_undisturbed_runs_gets_no_verdict() {
-    let options = format!("--dir d {NO_DUPLICATES}");
-    let (_, err) = TestDir::new().kill_test(&options, "echo row >> out; echo saved", 4);
-    assert!(err.contains("also after 2 runs without a kill"), "{err}");
-}
-
-/// The dump skips an unfinished last line, but the restart appends its next record to that line.
-#[test]
-fn a_dump_that_fails_after_the_restart_is_a_violation() {
-    let options =
-        r#"--dir d --setup ': > db' --dump '! grep -q kk db && head -n $(wc -l < db) db'"#;
-    let script = r"say k $BEACH_SEED; printf k >> db; printf '\t%s\n' $BEACH_SEED >> db; echo ok";
-    let (_, err) = TestDir::new().kill_test(options, script, 7);
-    assert!(err.contains("the first start, killed") && err.contains("cannot be read"), "{err}");
-}
-
-#[test]
-fn a_finished_job_passes_and_a_stale_lock_is_a_violation() {
-    let options = format!("--dir d --cycles 6 {NO_DUPLICATES}");
-    let cut = "[ $n = 3 ] || truncate -s $((n * 4)) out";
-    let (objects, err) = TestDir::new().kill_test(&options, &import(cut, 3, "echo saved"), 0);
-    assert_eq!(err, "");
-    assert_eq!(objects.last().expect("a summary")["exited"], true);
-
-    let locking = import(&format!("mkdir lock || exit 0; {cut}"), 3, "echo saved");
-    let (_, err) = TestDir::new().kill_test(&options, &format!("{locking}; rmdir lock"), 7);
-    assert!(err.contains("without doing its work"), "{err}");
 }
 
 /// The job would rewrite `total` in place at its end.
@@ -73,16 +32,6 @@ fn a_job_that_outlasts_the_wait_gets_no_verdict_and_both_remedies() {
     with_growing_wait(0.5, 7, "the check fails after this kill", |wait| {
         TestDir::new()
             .attempt_kill_test(&format!("{options} --wait {wait}"), "echo 1 > total; sleep 600")
-    });
-}
-
-#[test]
-fn a_restart_that_keeps_working_beyond_the_wait_gives_no_verdict() {
-    let script = "[ ! -e new ] || while :; do echo waiting >> log; sleep 0.05; done
-        echo 1 > new; mv new total";
-    with_growing_wait(1.0, 4, "the job did not finish", |wait| {
-        TestDir::new()
-            .attempt_kill_test(&format!("--wait {wait} --check '! grep -sv 1 total'"), script)
     });
 }
 

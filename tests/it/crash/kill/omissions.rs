@@ -188,38 +188,6 @@ fn a_duration_that_leaves_steps_or_faults_out_gives_no_verdict() {
     }
 }
 
-#[test]
-fn a_restart_that_leaves_the_work_undone_does_not_pass() {
-    let options = format!("--cycles 2 {HAS_ROW}");
-    let (_, err) = TestDir::new().kill_test(
-        &options,
-        &format!("mkdir lock || exit 0; {SAFE_APPEND}; rmdir lock"),
-        7,
-    );
-    assert!(err.contains("exits with 0 without doing its work"), "{err}");
-
-    // Only the check can say that a job must finish work which a second start does not repeat.
-    let once = format!("[ -e begun ] || {{ : > begun; {SAFE_APPEND}; }}; echo finished");
-    TestDir::new().kill_test(&options, &once, 0);
-    TestDir::new().kill_test(
-        "--check '! grep -q finished $BEACH_PRINTED || test -s log'",
-        &once,
-        7,
-    );
-
-    // The first restart only cleans up, and a finished job may leave its temporary file.
-    TestDir::new().kill_test(
-        &options,
-        &format!("[ ! -e lock ] || exec rm lock; : > lock; {SAFE_APPEND}; rm lock"),
-        0,
-    );
-    TestDir::new().kill_test(
-        &options,
-        &format!("[ ! -s log ] || exit 0; : > spare; {SAFE_APPEND}; rm spare"),
-        0,
-    );
-}
-
 /// The appends before it have the same calls, and are too many to be killed one by one.
 #[test]
 fn a_rewrite_of_a_file_that_was_often_appended_to_is_killed_too() {

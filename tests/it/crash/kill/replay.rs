@@ -13,7 +13,7 @@ const PROGRAM: &str = r#"test -p control || exit 1
     else seq 3000 > new && sync new && mv new total; fi"#;
 
 #[test]
-fn a_replay_has_the_tests_path_in_any_directory_and_needs_its_variables() {
+fn a_replay_has_the_tests_path_in_any_directory_and_names_its_unset_variables() {
     for test in TESTS {
         let trial = TestDir::new();
         trial.sh("mkdir 'my work' bin; ln -s \"$(command -v beach-crash)\" bin", 0);
@@ -38,11 +38,9 @@ fn a_replay_has_the_tests_path_in_any_directory_and_needs_its_variables() {
             assert!(err.contains("are not set: TOKEN\n"), "{err}");
         }
 
-        // Without its variable, the faulty program passes.
-        let err = trial.sh(&again, 4).err;
-        assert!(err.contains("no verdict") && err.contains("MODE, TOKEN"), "{err}");
         trial.sh("sed -i s/fast/never/ 'my work/app.sh'", 0);
-        trial.sh(&format!("MODE=fast TOKEN=other {again}"), 0);
+        let err = trial.sh(&again, 0).err;
+        assert!(err.contains("are not set: MODE, TOKEN\n"), "{err}");
     }
 }
 

@@ -155,3 +155,27 @@ fn every_report_quotes_the_error_that_comes_before_a_long_stack_trace() {
         );
     }
 }
+
+/// Each `dd` makes the same calls, so only its words and the numbers of its calls name the faulty step.
+#[test]
+fn a_failure_shows_the_calls_around_its_kill_and_their_processes() {
+    let job = "for n in 1 2 3; do dd if=/dev/zero of=data bs=$n count=1 conv=notrunc; done";
+    let options = "--setup ': > data' --check '[ $(wc -c < data) != 2 ]'";
+    let out = TestDir::new().attempt_kill_test(options, job).out;
+    let expected = "the calls around the kill of start 1:
+      1  write data, 1 byte at offset 0    by dd 'if=/dev/zero' 'of=data' 'bs=1' 'count=1' 'conv=notrunc'
+      2  write data, 2 bytes at offset 0    by dd 'if=/dev/zero' 'of=data' 'bs=2' 'count=1' 'conv=notrunc'
+         -- kill --
+      3  write data, 3 bytes at offset 0    by dd 'if=/dev/zero' 'of=data' 'bs=3' 'count=1' 'conv=notrunc', not yet made
+";
+    assert!(out.starts_with(expected), "{out}");
+
+    let job = job.replace("conv=notrunc", "conv=notrunc status=none");
+    let (objects, _) = TestDir::new().kill_test(&format!("{options} --kill-at 0:write:3"), &job, 7);
+    let violation = objects.iter().find(|it| it["t"] == "violation").expect("a violation");
+    let [.., made, prevented] = &violation["calls"].as_array().expect("calls")[..] else {
+        panic!("{violation}")
+    };
+    assert!(made["progress"] == "made" && prevented["progress"] == "not_made", "{violation}");
+    assert!(prevented["process"].as_str().is_some_and(|it| it.contains("bs=3")), "{violation}");
+}

@@ -5,7 +5,7 @@ use crate::support::TestDir;
 
 /// Tests a service with `--wait` as short as the machine allows, and returns the standard output.
 #[track_caller]
-fn test_service(options: &str, script: &str, status: i32, text: &str) -> String {
+pub(super) fn test_service(options: &str, script: &str, status: i32, text: &str) -> String {
     with_growing_wait(1.0, status, text, |wait| {
         TestDir::new().attempt_kill_test(&format!("--service --wait {wait} {options}"), script)
     })
@@ -60,17 +60,6 @@ fn a_long_greeting_does_not_cut_the_creation_of_the_files_short() {
     let options = "--cycles 0 --check 'grep -q header db'";
     test_service(options, &service("echo header > new; mv new db"), 0, "no corruption was found");
     test_service(options, &service("echo header > db"), 7, "even after the restart");
-}
-
-/// The service holds its lock for life, so a second start always follows a kill.
-#[test]
-fn a_service_that_exits_because_of_a_stale_lock_is_a_violation() {
-    for status in [0, 1] {
-        let script = format!(
-            "mkdir lock || exit {status}; while sleep 0.02; do echo row >> log; echo saved; done"
-        );
-        test_service(&format!("--cycles 0 {HAS_ROW}"), &script, 7, "after the kill, and");
-    }
 }
 
 #[test]

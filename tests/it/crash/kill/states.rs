@@ -20,19 +20,6 @@ fn the_states_are_the_distinct_prefixes_of_the_run() {
     assert_eq!(objects.last().expect("a summary")["first_start_states"], 4);
 }
 
-/// All commands make the same calls on the same files, and only a restart shows the harm.
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
-fn a_script_of_beach_commands_that_counts_an_order_twice_is_found() {
-    let script = "for n in 1 2; do
-            beach -q get done:$n > /dev/null && continue
-            beach put order:$n open; beach put label:$n printed; beach incr orders >&2; beach put done:$n yes
-        done; echo finished";
-    let options = "--cycles 60 --setup 'beach -q put orders 0' --check '! grep -q finished $BEACH_PRINTED || [ $(beach get orders) = 2 ]'";
-    let (_, err) = TestDir::new().kill_test(options, script, 7);
-    assert!(err.contains("the check fails after the restart"), "{err}");
-}
-
 /// The first recovery rewrites a file that has nothing to keep, so only a later one does harm.
 #[test]
 fn a_bug_in_a_later_recovery_is_found() {
@@ -91,15 +78,20 @@ fn real_kills_find_a_stale_socket_and_a_stale_temporary_file() {
     for (lock, unlock) in locks {
         let script = format!("{lock} || exit 1; {SAFE_APPEND}; echo row >> log; {unlock}");
         TestDir::new().kill_test(&format!("--cycles 0 {HAS_ROW}"), &script, 0);
-        let (_, err) = TestDir::new().kill_test(&format!("--cycles 60 {HAS_ROW}"), &script, 7);
+        let (_, err) = TestDir::new().kill_test(&format!("--cycles 150 {HAS_ROW}"), &script, 7);
         assert!(err.contains("the program fails after the kill"), "{lock}: {err}");
+        assert_eq!(
+            err.matches(" start, killed ").count(),
+            1,
+            "the history is not the shortest: {err}"
+        );
     }
 }
 
 #[test]
 fn every_third_cycle_is_a_real_kill_and_a_finished_job_begins_again() {
     let script = "n=$(wc -l < log); while [ $n -lt 20 ]; do n=$((n + 1)); echo row >> log; done";
-    let options = "--cycles 60 --setup ': > log' --check '! grep -v row log'";
+    let options = "--cycles 30 --setup ': > log' --check '! grep -v row log'";
     let (objects, _) = TestDir::new().kill_test(options, script, 0);
 
     let recorded: Vec<bool> = objects[..9].iter().map(|it| it["recorded"] == true).collect();
@@ -109,39 +101,9 @@ fn every_third_cycle_is_a_real_kill_and_a_finished_job_begins_again() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
-fn a_long_run_is_sampled_only_if_each_state_needs_a_command() {
-    let trial = TestDir::new();
-    trial.write_script("n=0; while [ $((n += 1)) -le 1500 ]; do echo row >> log; done");
-    let out = trial
-        .sh(
-            "beach-crash run --cycles 0 --setup ': > log' --check '! grep -qv row log' -- sh w.sh",
-            0,
-        )
-        .out;
-    assert!(
-        out.starts_with("1,00") && out.contains(" of 1,500 states passed, and the others"),
-        "{out}"
-    );
-
-    trial.write_script(
-        "say a 1; beach put a 1; echo ok; n=0; while [ $((n += 1)) -le 1500 ]; do echo note; done",
-    );
-    let out = trial.sh("beach-crash run --cycles 0 --db db -- sh w.sh", 0).out;
-    assert!(out.starts_with("all 1,5"), "{out}");
-}
-
-#[test]
 fn a_check_that_rejects_nothing_ends_the_test_before_its_cycles() {
     let (objects, err) = TestDir::new().kill_test("--check true", SAFE_APPEND, 4);
     assert!(objects.is_empty() && err.contains("the check accepts everything"), "{err}");
-}
-
-#[test]
-fn a_check_that_changes_its_answer_gives_no_verdict() {
-    let check = "--dir d --check '[ ! -e log ] || [ -s log ] || ! mkdir ../once'";
-    let (_, err) = TestDir::new().kill_test(check, SAFE_APPEND, 4);
-    assert!(err.contains("and then accepted the same state"), "{err}");
 }
 
 /// The copy of `id` is set-user-ID, and belongs to another user.

@@ -1,4 +1,5 @@
 use super::*;
+use crate::crash::command_line::CommandLine;
 use crate::crash::tester::kill::kill_point::CallFile;
 
 const WAIT: Duration = Duration::from_secs(10);
@@ -9,7 +10,8 @@ fn ending(plan: Plan, events: &str) -> String {
     let mut monitor = Monitor::new(plan, /* is_tracing */ true, ProgramOutput::new(false));
     for (second, event) in (1..100).zip(events.chars().chain(std::iter::repeat('.'))) {
         let now = Duration::from_secs(second);
-        let call = ShownCall { name: "write", file: Some(CallFile::Path(event.to_string())) };
+        let file = Some(CallFile::Path(event.to_string()));
+        let call = ShownCall { name: "write", file, process: CommandLine::default() };
         if event == 'L' {
             monitor.on_output(b"line\n", now);
         } else if event != '.'
