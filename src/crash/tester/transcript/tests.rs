@@ -111,12 +111,20 @@ fn a_store_may_hold_only_what_the_lines_allow() {
 fn unrelated_and_truncated_lines_are_ignored() {
     let empty = holdings("");
     let put = line("a=1");
-    for rest in ["OK\n", "okay\n", "ok", "ok 7\n", "{\"t\":\"ack\"}\n", "{\"op\":\"pu"] {
+    for rest in [
+        "OK\n",
+        "okay\n",
+        "ok",
+        "ok 7\n",
+        "{\"t\":\"ack\"}\n",
+        "{\"op\":\"start\"}\n",
+        "{\"op\":\"pu",
+    ] {
         assert_eq!(wrong(&empty, &format!("{put}{rest}"), &empty), "", "{rest}");
     }
     assert_eq!(wrong(&empty, &format!("hello\n{put}\nok\r\n"), &empty), "lost a");
 
-    let why = Transcript::default().feed(b"\n{\"op\":\"set\"}\n").unwrap_err();
+    let why = Transcript::default().feed(b"\n{\"op\":\"set\",\"key\":\"a\"}\n").unwrap_err();
     assert!(why.starts_with("line 2 of the program's output: unknown operation"), "{why}");
 }
 
