@@ -198,12 +198,12 @@ impl<'a> Judge<'a> {
             self.build(result)?;
             return self.trial.prove_check(check, run);
         }
-        if let Some(doubt) = run.doubt {
-            return Err(TestError::NoVerdict(doubt.to_owned()));
-        }
-
+        // A program without operations has no acknowledgment that could have come too late.
         if self.kept_key_count(run.lines).is_some() {
             return Ok(false);
+        }
+        if let Some(doubt) = run.doubt {
+            return Err(TestError::NoVerdict(doubt.to_owned()));
         }
 
         // Later operations may undo earlier ones, so the comparison gets ever more of the lines.

@@ -70,7 +70,9 @@ fn a_job_that_must_only_keep_the_existing_keys_gets_a_verdict_from_every_test() 
     let options = format!(r#"--setup 'printf "a\t1\na\t2\n" > db' {FILE}"#);
     let trial = TestDir::new();
     for test in TESTS {
-        trial.write_script("tail -n 1 db > new && sync new && mv new db && sync .");
+        trial.write_script(
+            r"tail -n 1 db > new && sync new && mv new db && sync . && printf 'a\nreport\n'",
+        );
         let out = trial.sh(&format!("beach-crash {test} {options} -- sh w.sh"), 0).out;
         assert_eq!(out.contains("each kill left the 1 key"), test == TESTS[0], "{out}");
         trial.sh(&format!("beach-crash {test} {FILE} -- sh -c 'echo 1 > new; sync new'"), 4);
