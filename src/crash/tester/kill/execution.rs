@@ -114,6 +114,7 @@ impl KillTest<'_> {
             lines: output.counts,
             has_changed_file: monitor.last_change.is_some(),
             step_count: monitor.step_count,
+            last_ok_step: monitor.last_ok_step,
             duration,
             errors,
             server_failure: runner.server_failure(),

@@ -30,6 +30,7 @@ pub(super) struct Monitor {
     is_tearing: bool,
 
     pub(super) step_count: u64,
+    pub(super) last_ok_step: u64,
     pub(super) last_change: Option<Duration>,
     oks_before_first_change: u64,
     last_ok: Duration,
@@ -71,6 +72,7 @@ impl Monitor {
             error: None,
             is_tearing: false,
             step_count: 0,
+            last_ok_step: 0,
             last_change: None,
             oks_before_first_change: 0,
             last_ok: Duration::ZERO,
@@ -97,6 +99,7 @@ impl Monitor {
         }
 
         self.last_ok = now;
+        self.last_ok_step = self.step_count;
         self.calls_since_ok = CallCounts::default();
         if self.point().is_some_and(|point| earlier_oks < point.oks) {
             self.armed_at = now;
@@ -113,7 +116,12 @@ impl Monitor {
         self.step_count += 1;
         self.output.pattern.add_change();
 
-        if let Some(Goal::Repetition) = self.plan.goal {
+        let counts_repetitions = match self.plan.goal {
+            Some(Goal::Repetition) => true,
+            Some(Goal::OksOrRepetition { step_count, .. }) => self.step_count > step_count,
+            Some(Goal::Oks(_)) | None => false,
+        };
+        if counts_repetitions {
             let previous = std::mem::replace(&mut self.last_kind, call.kind());
             let count = self.repetitions.entry((previous, call.kind())).or_default();
             *count += 1;
@@ -201,6 +209,7 @@ impl Monitor {
         let works = match self.plan.goal? {
             Goal::Oks(count) => oks >= count,
             Goal::Repetition => self.has_repeated,
+            Goal::OksOrRepetition { oks: count, .. } => oks >= count || self.has_repeated,
         };
         works.then_some(Ending::Stopped)
     }

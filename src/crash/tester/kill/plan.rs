@@ -46,6 +46,11 @@ pub(super) enum Goal {
     Oks(u64),
     /// One kind of change has occurred three times.
     Repetition,
+    /// This many `ok` lines, or a repetition after `step_count` steps. A service may print only at its start.
+    OksOrRepetition {
+        oks: u64,
+        step_count: u64,
+    },
 }
 
 /// How far a restart runs, unless it is that of a job with `--check`, which always runs to its exit.
@@ -94,12 +99,17 @@ impl KillTest<'_> {
         }
 
         let working_oks = if compares_keys { WORKING_OKS } else { WORKING_LINES };
-        let mut goal = Goal::Oks(working_oks);
-        if !first.has_exited() && first.lines.oks < working_oks {
-            goal = Goal::Repetition;
-        } else if extent == Extent::Thorough {
-            goal = Goal::Oks(killed.lines.oks.min(REPEATED_OKS_MAX) + working_oks);
+        let mut oks = working_oks;
+        if extent == Extent::Thorough {
+            oks += killed.lines.oks.min(REPEATED_OKS_MAX);
         }
+        let goal = if first.has_exited() {
+            Goal::Oks(oks)
+        } else if first.lines.oks < working_oks {
+            Goal::Repetition
+        } else {
+            Goal::OksOrRepetition { oks, step_count: first.last_ok_step }
+        };
         Plan { goal: Some(goal), ..self.whole_plan() }
     }
 }

@@ -41,6 +41,8 @@ pub(crate) struct Start {
     pub(super) has_changed_file: bool,
     /// The number of changes of a file and writes to standard output.
     pub(super) step_count: u64,
+    /// The number of steps up to the last `ok`.
+    pub(super) last_ok_step: u64,
     pub(super) duration: Duration,
     /// The end of the program's standard error, formatted for a message.
     pub(super) errors: String,

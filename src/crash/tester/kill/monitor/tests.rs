@@ -47,6 +47,8 @@ fn each_plan_ends_its_start_at_the_right_event() {
         (Plan { step_count_max: 3, ..whole }, "aLaL", "late at 3"),
         (until(Goal::Oks(2)), "LLLaLL", "stopped at 6"),
         (until(Goal::Repetition), "abcababab", "stopped at 7"),
+        (until(Goal::OksOrRepetition { oks: 2, step_count: 3 }), "aaLL", "stopped at 4"),
+        (until(Goal::OksOrRepetition { oks: 2, step_count: 3 }), "aLaaaaaa", "stopped at 7"),
         (aiming(Target::AfterSteps { count: 2, tears: true }), "aL.b", "1:write:1 at 4"),
         (at("1:write:2"), "aaLaLa", "2:write:1 at 6"),
         (at("2:any:1"), "a.......L.......L.......a", "2:write:1 at 25"),
