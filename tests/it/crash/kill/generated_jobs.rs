@@ -53,7 +53,7 @@ const LOG: &str = "@ echo started >> job.log";
 
 /// The functions of a database, all of whose transactions make the same calls.
 const DATABASE: &str = r#"get() { sed -n "s/^$1 //p" out | tail -n 1; }
-    put() { @ : > journal; @ printf '%s %s\n' "$@" >> out; @ rm journal; }"#;
+    put() { @ : > journal; @ printf '%s %s\n' $* >> out; @ rm journal; }"#;
 
 /// The commands that take and release a lock.
 const LOCKS: [[&str; 2]; 6] = [
