@@ -17,7 +17,7 @@ use crate::lab::error::{TestError, TestResult};
 /// The number of attempts at real kills, whose place can depend on timing and on the order of threads.
 const ATTEMPTS: usize = 10;
 
-/// A history is shortened to at most this many of its last kills.
+/// A shorter history is sought among this many of the last kills.
 const SHORTENED_KILLS_MAX: usize = 3;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -61,25 +61,22 @@ impl KillTest<'_> {
         })
     }
 
-    /// Replaces the violation with one that needs only the last of its kills, if there is one. Real kills
+    /// Replaces the violation with one that needs fewer of its kills, if there is one. Real kills
     /// continue on each other's data, so most of a history is often irrelevant.
     pub(super) fn shorten_history(&mut self) -> TestResult {
         let Some(violation) = self.violation.as_ref().filter(|_| self.options.kill_at.is_empty())
         else {
             return Ok(());
         };
-        let starts = violation.starts();
-        let saved: Vec<SavedStart> = starts.iter().map(|start| SavedStart::of(start)).collect();
-        let kills: Vec<usize> =
-            (1..starts.len()).filter(|it| starts[*it].site().is_some()).collect();
+        let histories = shorter_histories(violation.starts());
 
         // The report quotes the server's log, which each further start replaces.
         let log =
             self.judge.trial.runner.server.as_ref().map(TestServer::set_log_aside).transpose()?;
         let counts = self.counts;
-        for first in kills.into_iter().rev().take(SHORTENED_KILLS_MAX) {
+        for history in histories {
             // The second attempt prefers a call to a delay.
-            let result = self.repeat_once(&saved[first..], /* attempt */ 1);
+            let result = self.repeat_once(&history, /* attempt */ 1);
             self.counts = Counts { starts: self.counts.starts, ..counts };
             match result {
                 Ok(_) | Err(Stop::Error(TestError::NoVerdict(_))) => {}
@@ -144,4 +141,24 @@ impl KillTest<'_> {
     fn repeat_recorded(&mut self, _: &Rc<State>, _: u64, _: usize) -> Step<Option<Rc<State>>> {
         Ok(None)
     }
+}
+
+/// Returns the histories that may do the harm of these starts with fewer kills, with the shortest first.
+/// They are single kills with a restart, and then the ends of the history.
+fn shorter_histories(starts: &[Rc<Start>]) -> Vec<Vec<SavedStart>> {
+    let saved: Vec<SavedStart> = starts.iter().map(|start| SavedStart::of(start)).collect();
+    let kills = (0..starts.len()).rev().filter(|index| starts[*index].site().is_some());
+    let kills: Vec<usize> = kills.take(SHORTENED_KILLS_MAX).collect();
+
+    let mut histories = Vec::new();
+    if let [.., last] = &saved[..]
+        && (kills.len() > 1 || saved.len() > 2)
+    {
+        let restart = SavedStart { seed: last.seed, state: None, points: Vec::new() };
+        histories.extend(kills.iter().map(|kill| vec![saved[*kill].clone(), restart.clone()]));
+    }
+    for kill in kills.into_iter().skip(1).filter(|kill| *kill > 0) {
+        histories.push(saved[kill..].to_vec());
+    }
+    histories
 }

@@ -116,3 +116,28 @@ fn words_that_are_not_unicode_survive_a_replay() {
     let err = trial.sh(line, 7).err;
     trial.sh(&format!(r#"NAME="$(printf '\377')" {}"#, repeat_command(&err)), 7);
 }
+
+/// The saved starts are replaced with three real kills, of which only the second leaves the lock behind.
+#[test]
+fn a_failure_is_reported_with_only_the_kill_that_it_needs() {
+    let trial = TestDir::new();
+    let job = "echo row >> log; mkdir lock || exit 1; rmdir lock";
+    let (_, err) = trial.kill_test("--dir d --check '! grep -sv row log'", job, 7);
+
+    let path = repeat_command(&err).rsplit(' ').next().expect("a path");
+    let text = std::fs::read(path).expect("the saved test");
+    let mut saved: serde_json::Value = serde_json::from_slice(&text).expect("JSON");
+    let points = [&["0:any:1"][..], &["0:any:4"], &["0:any:1"], &[]];
+    saved["starts"] =
+        points.iter().map(|it| serde_json::json!({"seed": 1, "points": it})).collect();
+    std::fs::write(path, saved.to_string()).expect("the saved test");
+
+    let ran = trial.sh(repeat_command(&err), 7);
+    assert!(!ran.out.contains("the whole test"), "{}", ran.out);
+    assert!(
+        ran.err.contains("the first start, killed") && ran.err.contains("(lock)"),
+        "{}",
+        ran.err
+    );
+    assert_eq!(ran.err.matches(" start, killed ").count(), 1, "{}", ran.err);
+}

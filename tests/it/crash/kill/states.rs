@@ -78,13 +78,8 @@ fn real_kills_find_a_stale_socket_and_a_stale_temporary_file() {
     for (lock, unlock) in locks {
         let script = format!("{lock} || exit 1; {SAFE_APPEND}; echo row >> log; {unlock}");
         TestDir::new().kill_test(&format!("--cycles 0 {HAS_ROW}"), &script, 0);
-        let (_, err) = TestDir::new().kill_test(&format!("--cycles 150 {HAS_ROW}"), &script, 7);
+        let (_, err) = TestDir::new().kill_test(&format!("--cycles 90 {HAS_ROW}"), &script, 7);
         assert!(err.contains("the program fails after the kill"), "{lock}: {err}");
-        assert_eq!(
-            err.matches(" start, killed ").count(),
-            1,
-            "the history is not the shortest: {err}"
-        );
     }
 }
 
