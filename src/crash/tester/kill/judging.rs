@@ -56,7 +56,7 @@ impl KillTest<'_> {
                     self.runs_once = true;
                     return Ok(());
                 }
-                Verdict::NoVerdict(doubt) => {
+                Verdict::Inconclusive(doubt) => {
                     let explanation = Explanation::new(&self.judge, after, finding.as_ref());
                     return Err(no_verdict(explanation.of_doubt(doubt)));
                 }

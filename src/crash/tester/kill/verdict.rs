@@ -134,7 +134,7 @@ pub(super) enum Verdict {
     /// The job has failed on its own final files, as it does without a kill.
     RunsOnce,
     Violation(Harm),
-    NoVerdict(Doubt),
+    Inconclusive(Doubt),
     Needs(Control),
 }
 
@@ -200,14 +200,14 @@ fn judge_end(facts: &Facts) -> Ruling {
     // Rule 2: the program must not fail. A service can end only by a kill, so it needs no control.
     if start.end == End::Failed {
         if facts.past == Past::Nothing {
-            return Err(Verdict::NoVerdict(Doubt::FirstRunFails));
+            return Err(Verdict::Inconclusive(Doubt::FirstRunFails));
         }
         let fails_without_kill = is_job()? && !undisturbed()?.has_succeeded();
         return Err(match (fails_without_kill, facts.was_finished) {
             (true, true) => Verdict::RunsOnce,
-            (true, false) => Verdict::NoVerdict(Doubt::CannotResume),
+            (true, false) => Verdict::Inconclusive(Doubt::CannotResume),
             (false, _) if follows_kill => Verdict::Violation(Harm::Fails),
-            (false, _) => Verdict::NoVerdict(Doubt::LaterRunFails),
+            (false, _) => Verdict::Inconclusive(Doubt::LaterRunFails),
         });
     }
 
@@ -230,7 +230,7 @@ fn judge_end(facts: &Facts) -> Ruling {
 
     // Rule 5: a job must finish. A point of `--kill-at` that it has not reached is reported later.
     if !start.has_exited() && !facts.has_named_kills && is_job()? {
-        return Err(Verdict::NoVerdict(Doubt::JobUnfinished));
+        return Err(Verdict::Inconclusive(Doubt::JobUnfinished));
     }
     Ok(())
 }
@@ -254,12 +254,12 @@ fn judge_data(facts: &Facts) -> Ruling {
         // Rule 9: a corrupt store or a wrong key needs no control.
         Data::Corrupt => Verdict::Violation(Harm::Corrupt),
         Data::WrongKeys => Verdict::Violation(Harm::WrongKeys),
-        Data::UnannouncedKeys => Verdict::NoVerdict(Doubt::UnannouncedKeys),
+        Data::UnannouncedKeys => Verdict::Inconclusive(Doubt::UnannouncedKeys),
     };
 
     // Rule 10: the judge must repeat its answer.
     if matches!(verdict, Verdict::Violation(_)) && !need(answers.is_stable, Control::IsStable)? {
-        return Err(Verdict::NoVerdict(Doubt::UnstableCheck));
+        return Err(Verdict::Inconclusive(Doubt::UnstableCheck));
     }
     Err(verdict)
 }
@@ -271,19 +271,19 @@ fn judge_rejection(facts: &Facts) -> Ruling<Verdict> {
     // Rule 7: after an exit, the earlier kills are to blame only if the data is right without them.
     if has_exited && facts.past == Past::Kill {
         if !need(answers.undisturbed, Control::Undisturbed)?.has_exited() {
-            return Ok(Verdict::NoVerdict(Doubt::ControlUnfinished));
+            return Ok(Verdict::Inconclusive(Doubt::ControlUnfinished));
         }
         if !need(answers.is_undisturbed_acceptable, Control::IsUndisturbedAcceptable)? {
-            return Ok(Verdict::NoVerdict(Doubt::RejectedInControl));
+            return Ok(Verdict::Inconclusive(Doubt::RejectedInControl));
         }
         return Ok(Verdict::Violation(Harm::RejectedAfterRestart));
     }
 
     // Rule 8: directly after a kill, a rejection counts if the check can pass at all.
     Ok(if !need(answers.has_check_passed, Control::HasCheckPassed)? {
-        Verdict::NoVerdict(Doubt::CheckNeverPassed)
+        Verdict::Inconclusive(Doubt::CheckNeverPassed)
     } else if has_exited {
-        Verdict::NoVerdict(Doubt::RejectedWithoutKill)
+        Verdict::Inconclusive(Doubt::RejectedWithoutKill)
     } else if !facts.was_accepted && facts.past != Past::Nothing {
         Verdict::Violation(Harm::NeverAccepted)
     } else {
@@ -337,7 +337,7 @@ fn server_down(follows_kill: bool) -> Verdict {
     if follows_kill {
         return Verdict::Violation(Harm::ServerDown);
     }
-    Verdict::NoVerdict(Doubt::ServerDown)
+    Verdict::Inconclusive(Doubt::ServerDown)
 }
 
 impl Outcome {
