@@ -64,10 +64,10 @@ impl KillTest<'_> {
     /// Replaces the violation with one that needs fewer of its kills, if there is one. Real kills
     /// continue on each other's data, so most of a history is often irrelevant.
     pub(super) fn shorten_history(&mut self) -> TestResult {
-        let Some(violation) = self.violation.as_ref().filter(|_| self.options.kill_at.is_empty())
-        else {
+        let Some(violation) = &self.violation else { return Ok(()) };
+        if !self.options.kill_at.is_empty() {
             return Ok(());
-        };
+        }
         let histories = shorter_histories(violation.starts());
 
         // The report quotes the server's log, which each further start replaces.

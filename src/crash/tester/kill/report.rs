@@ -175,7 +175,10 @@ impl KillTest<'_> {
             failure = Some((*violation, kept));
         }
 
-        let is_complete = self.counts.first_start_restarts == self.counts.first_start_states;
+        // The cycles may have made the restarts that the budget has left out.
+        if self.counts.first_start_restarts == self.counts.first_start_states {
+            self.cycles_to_complete = None;
+        }
         Ok(KillReport {
             counts: Counts { states: self.judge.judged_count(), ..self.counts },
             failure,
@@ -186,7 +189,7 @@ impl KillTest<'_> {
             runs_once: self.runs_once,
             ignores_lines: self.ignores_lines,
             has_excused: self.has_excused,
-            cycles_to_complete: self.cycles_to_complete.filter(|_| !is_complete),
+            cycles_to_complete: self.cycles_to_complete,
         })
     }
 

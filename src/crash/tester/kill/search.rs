@@ -243,7 +243,8 @@ impl KillTest<'_> {
         extent: Extent,
     ) -> Step<Option<u64>> {
         let state = self.judge_first(first, index)?;
-        if !self.claim_restart(&state) {
+        // The restart on the last state runs further than that on an equal, earlier one.
+        if !self.claim_restart(&state) && index != first.last_index() {
             return Ok(None);
         }
         let seed = self.extra_seed();
