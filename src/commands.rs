@@ -200,9 +200,7 @@ fn dispatch<const HAS_SERVER: bool>(
         }
         Verb::Config { changes } => config::config(args, changes, session, out),
         Verb::Flush => flush::flush(session, out),
-        Verb::Checkpoint(destination) => {
-            checkpoint::checkpoint(args, destination.path(), session, out)
-        }
+        Verb::Checkpoint(options) => checkpoint::checkpoint(args, options, session, out),
         Verb::Backup(options) => backup::back_up(args, options, session, out),
         Verb::Restore { backup } => backup::restore(args, backup, out),
         Verb::Compact { range, job, .. } if job.is_given() => {

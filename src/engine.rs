@@ -38,12 +38,15 @@ pub use db::Db;
 pub use db::changes::{Change, ChangePosition, Changes};
 pub use db::checkpoint::Checkpoint;
 pub(crate) use db::checkpoint::{TableSource, check_vacant, claim_dir};
+#[cfg(feature = "cli")]
+pub(crate) use db::history::HistorySpace;
 pub(crate) use db::keyspaces::OpenedKeyspace;
 #[cfg(feature = "cli")]
 pub(crate) use db::planned_read::PlannedRead;
 pub use db::readable::Readable;
 pub use events::{Event, Listener};
 pub(crate) use open::create_dir;
+pub(crate) use open::load::refuse_unfinished_copy;
 #[cfg(feature = "lab")]
 pub(crate) use open::load::{Listing, ReadPlan};
 pub use options::{Clock, Options};

@@ -205,6 +205,13 @@ impl Error {
     pub fn is_not_found(&self) -> bool {
         self.io_kind() == Some(io::ErrorKind::NotFound)
     }
+
+    /// Adds a clause to the message of an [`Error::Io`].
+    pub(crate) fn with_note(self, note: &str) -> Error {
+        let Error::Io { action, path, source } = self else { return self };
+        let text = format!("{}; {note}", plain(&source));
+        Error::io(action, path, io::Error::new(source.kind(), text))
+    }
 }
 
 /// The result has the closest kind, and `io::Error::downcast` returns the original error.

@@ -321,6 +321,11 @@ impl Session {
         Some(work(Writer::Local(self.local.borrow().as_ref()?.db()), out))
     }
 
+    /// Returns the store, if this process has it open for writing. The handle outlives [`Session::close`].
+    pub(crate) fn local_db(&self) -> Option<Db> {
+        self.local.borrow().as_ref().map(|local| local.db().clone())
+    }
+
     /// Ends the use of the store, if this process has it open for writing.
     pub(crate) fn close(&self, ending: Ending) -> CliResult<()> {
         let Some(local) = self.local.take() else { return Ok(()) };
@@ -330,6 +335,19 @@ impl Session {
             return synced;
         }
         local.close(ending)
+    }
+}
+
+/// Returns the bytes that a copy or an undo file must leave free, so that the store's server keeps working.
+pub(crate) fn kept_free_space(dir: &Path) -> u64 {
+    cfg_select! {
+        all(feature = "server", unix) => {
+            match crate::vfs::Vfs::space(&crate::vfs::os::OsVfs, dir) {
+                Some((_, capacity)) if is_served(dir) => crate::server::free_space_threshold(capacity),
+                _ => 0,
+            }
+        }
+        _ => { let _ = dir; 0 }
     }
 }
 

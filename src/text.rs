@@ -8,6 +8,7 @@ pub(crate) mod decoded;
 pub mod encode;
 pub(crate) mod expiry;
 pub(crate) mod glob;
+pub(crate) mod history;
 pub(crate) mod json;
 mod typed_key;
 pub(crate) mod units;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-pub(crate) use size::parse_size;
+pub(crate) use size::{parse_size, size};
 pub use utc::utc;
 
 /// A sequence number: the position of one operation in the history of a store.

@@ -230,6 +230,16 @@ pub trait Vfs: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Brings [`Vfs::space`] up to date. Btrfs counts a removed file as free only after its next commit.
+    #[doc(hidden)]
+    fn sync_space(&self, _dir: &Path) {}
+
+    /// The number of the device that holds the directory, if known.
+    #[doc(hidden)]
+    fn device(&self, _dir: &Path) -> Option<u64> {
+        None
+    }
+
     /// Takes the exclusive lock on the directory of `path` without waiting, then writes `content` into `path` (creating
     /// the file if necessary). Removing the file does not release the lock.
     ///

@@ -7,3 +7,4 @@ pub(super) mod checkpoint;
 pub(super) mod repair;
 pub(super) mod rewind;
 pub(super) mod undo_file;
+mod unknown_keys;

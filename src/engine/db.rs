@@ -7,6 +7,8 @@ mod writes;
 
 pub(super) mod changes;
 pub(super) mod checkpoint;
+#[cfg(feature = "cli")]
+pub(super) mod history;
 mod increment;
 #[cfg(all(feature = "server", unix))]
 mod key_count;

@@ -181,8 +181,16 @@ fn check_creatable(vfs: &dyn Vfs, dir: &Path, create: bool) -> Result<()> {
     if create {
         return check_free(vfs, dir);
     }
-    load::classify_missing_current(vfs, dir)?;
-    Err(no_store(dir, "it has no CURRENT"))
+    Err(no_current(vfs, dir))
+}
+
+/// Returns the error for a directory without CURRENT, in which no store may be created.
+fn no_current(vfs: &dyn Vfs, dir: &Path) -> Error {
+    match load::classify_missing_current(vfs, dir) {
+        Ok(MissingCurrent::Unfinished) => no_store(dir, load::UNFINISHED_COPY),
+        Ok(_) => no_store(dir, "it has no CURRENT"),
+        Err(error) => error,
+    }
 }
 
 /// Creates the directory and missing parents, and makes their names durable.
@@ -208,7 +216,7 @@ pub(crate) fn create_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 fn check_free(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     match load::classify_missing_current(vfs, dir)? {
         MissingCurrent::Free => Ok(()),
-        MissingCurrent::Unfinished => Err(no_store(dir, "it holds an unfinished checkpoint")),
+        MissingCurrent::Unfinished => Err(no_store(dir, load::UNFINISHED_COPY)),
         MissingCurrent::Taken(name) => {
             Err(no_store(dir, &format!("it holds other files ({name}) and no CURRENT")))
         }
@@ -442,6 +450,7 @@ fn new_reader(
         clock,
         snapshots: SnapshotList::default(),
         undo: Mutex::default(),
+        kept_free: 0.into(),
         new_keyspaces: Arc::default(),
         origin: Origin::unique(),
     };

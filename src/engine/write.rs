@@ -6,13 +6,14 @@ mod background;
 pub(super) mod close;
 mod commit;
 mod evaluate;
+pub(super) mod forecast;
 pub(super) mod full_disk;
 pub(crate) mod future;
 pub(super) mod ingest;
 pub(super) mod manifest;
 pub(crate) mod memtable_output;
 pub(super) mod notifier;
-mod purge;
+pub(super) mod purge;
 mod queue;
 #[cfg(test)]
 #[cfg(feature = "full-tests")]

@@ -19,15 +19,13 @@ use super::clients::watches::Watches;
 use super::request_error::{RequestError, refuse};
 use super::scripts::Scripts;
 use super::store::databases::Databases;
+use super::store::disk_space::HistoryNote;
 use crate::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::cluster::Replica;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::web_ui::live::EventFeed;
 use crate::{Db, Durability, Error, Key, KeyRef, Result, SeqNo, Transaction, Value};
-
-/// The disk space that a flush needs besides the size of the memtables, in bytes.
-const FLUSH_MARGIN: u64 = 1 << 20;
 
 /// The number of latency samples kept for each kind of event.
 const LATENCIES_MAX: usize = 160;
@@ -173,6 +171,7 @@ pub(crate) struct ServerState {
     pub(crate) has_save_failed: AtomicBool,
     /// Whether the disk is so full that only reads and deletes are accepted.
     pub(crate) is_disk_full: AtomicBool,
+    pub(crate) history_note: HistoryNote,
     /// How many times the leader has changed. A change makes the sessions of HTTP clients obsolete, because
     /// a connection to the former leader may be closed.
     pub(crate) leader_changes: AtomicU64,
@@ -257,6 +256,7 @@ impl ServerState {
             wants_flush: AtomicBool::new(false),
             has_save_failed: AtomicBool::new(false),
             is_disk_full: AtomicBool::new(false),
+            history_note: HistoryNote::default(),
             leader_changes: AtomicU64::new(0),
             ops_per_sec: AtomicU64::new(0),
             wrote_ms: AtomicU64::new(0),
@@ -351,30 +351,6 @@ impl ServerState {
     pub(crate) fn record_error(&self, why: &str) {
         count(&self.stats.errors, 1);
         self.metrics.lock().record_error(why);
-    }
-
-    /// Updates `is_disk_full`. If only the space reserved for deletes is left, first tries to free
-    /// space by deleting the retained WAL.
-    pub(crate) fn check_disk_space(&self) {
-        let mut is_full = self.db.is_disk_nearly_full();
-        if is_full && self.db.remove_retained_wals() {
-            is_full = self.db.is_disk_nearly_full();
-        }
-        self.db.set_disk_nearly_full(is_full);
-
-        match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
-            (false, true) => {
-                tracing::error!("the disk is nearly full: keys can only be read and deleted");
-                // A flush frees the WAL, which may hold mostly overwritten values. It needs room for
-                // a new WAL and an SSTable first.
-                let needed = self.db.stats().memtable_bytes + FLUSH_MARGIN;
-                if self.db.disk_space().is_some_and(|(free, _)| free >= needed) {
-                    self.wants_flush.store(true, Ordering::Release);
-                }
-            }
-            (true, false) => tracing::info!("the disk has enough free space again"),
-            _ => {}
-        }
     }
 
     /// Reports a command's error, if it comes from the store.

@@ -4,6 +4,7 @@
 pub(super) mod checkpoint;
 pub(super) mod databases;
 pub(super) mod dataset;
+pub(crate) mod disk_space;
 pub(crate) mod pending_databases;
 pub(crate) mod privacy;
 pub(super) mod reopening;

@@ -124,6 +124,19 @@ impl<'s> NativeStore<'s> {
         self.read_with(&Options::new(), out, read)
     }
 
+    /// Like [`NativeStore::read`], for a copy, which must leave the store's server its free space.
+    pub(crate) fn copy<T>(
+        self,
+        out: &mut Output,
+        mut copy: impl FnMut(&Db) -> Result<T>,
+    ) -> CliResult<T> {
+        let kept_free = super::kept_free_space(self.session.dir()?);
+        self.read(out, |db| {
+            db.keep_free(kept_free);
+            copy(db)
+        })
+    }
+
     fn read_with<T>(
         self,
         options: &Options,

@@ -1,19 +1,6 @@
 //! Sizes and counts in words.
 
-/// A human-readable size: `512 B`, `3.9 KiB`, `64.0 MiB`.
-pub(crate) fn size(bytes: u64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1023.95 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{value:.1} {}", UNITS[unit])
-}
+pub(crate) use crate::types::size;
 
 /// A count and its noun, which is passed in the singular: `1 entry`, `2 entries`.
 pub(crate) fn plural(count: u64, word: &str) -> String {

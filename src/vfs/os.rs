@@ -22,6 +22,7 @@ mod pipes;
 pub(crate) mod read_watch;
 #[cfg(target_os = "linux")]
 mod shrink;
+mod space;
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -363,12 +364,18 @@ impl Vfs for OsVfs {
     }
 
     fn space(&self, dir: &Path) -> Option<(u64, u64)> {
-        let space = rustix::fs::fstatvfs(self.open_dir(dir).ok()?).ok()?;
-        // ramfs and some FUSE file systems report no capacity.
-        if space.f_blocks == 0 {
-            return None;
+        space::of(self.open_dir(dir).ok()?)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn sync_space(&self, dir: &Path) {
+        if let Ok(dir) = self.open_dir(dir) {
+            let _ = rustix::fs::syncfs(dir);
         }
-        Some((space.f_bavail * space.f_frsize, space.f_blocks * space.f_frsize))
+    }
+
+    fn device(&self, dir: &Path) -> Option<u64> {
+        Some(fs::File::from(self.open_dir(dir).ok()?).metadata().ok()?.dev())
     }
 
     fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> {

@@ -106,6 +106,14 @@ impl Vfs for CountedVfs {
         self.inner.space(dir)
     }
 
+    fn sync_space(&self, dir: &Path) {
+        self.inner.sync_space(dir);
+    }
+
+    fn device(&self, dir: &Path) -> Option<u64> {
+        self.inner.device(dir)
+    }
+
     fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> {
         self.inner.lock(path, content)
     }

@@ -215,6 +215,10 @@ impl Vfs for OsVfs {
         calls::space(&self.resolve(dir).ok()?)
     }
 
+    fn device(&self, dir: &Path) -> Option<u64> {
+        OsVfs::identity_of(&self.resolve(dir).ok()?).map(|(volume, _)| volume)
+    }
+
     fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> {
         match self.at("lock", path, |absolute| lock::take(absolute, content))? {
             Ok(lock) => Ok(Box::new(lock)),

@@ -111,9 +111,12 @@ pub(crate) enum Verb {
     #[cfg_attr(target_family = "wasm", command(skip))]
     Flush,
     /// Write a snapshot of the store to a new directory, hard-linking SSTables where possible
+    ///
+    /// With --to-seq or --to-time, the copy has the whole store as it was then. A key whose earlier
+    /// value is unknown is left out and listed, and the exit status is then 6.
     #[cfg_attr(target_family = "wasm", command(skip))]
     #[cfg_attr(not(target_family = "wasm"), command(mut_arg("dir", |it| it.help("The new store's directory; it must be absent or empty"))))]
-    Checkpoint(Destination),
+    Checkpoint(CheckpointArgs),
     /// Back up the store into a directory of backups and print the backup's path
     ///
     /// Each backup is a complete store, named after the time it was made. Backups are incremental:
@@ -486,6 +489,24 @@ impl Destination {
     }
 }
 
+/// `checkpoint`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("moment"))]
+pub(crate) struct CheckpointArgs {
+    #[command(flatten)]
+    pub destination: Destination,
+    /// Copy the store as it was at this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time),
+    /// 2026-03-01T13:30:05Z
+    #[arg(long, value_name = "TIME", group = "moment", value_parser = datetime::parse)]
+    pub to_time: Option<GivenTime>,
+    /// Copy the store as it was just after sequence number N
+    #[arg(long, value_name = "N", group = "moment")]
+    pub to_seq: Option<u64>,
+    /// Also read this checkpoint, backup, or directory of backups; may be repeated
+    #[arg(long, value_name = "DIR", requires = "moment")]
+    pub with: Vec<PathBuf>,
+}
+
 /// `backup`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct BackupArgs {
@@ -508,9 +529,8 @@ pub(crate) struct RepairArgs {
     /// Fill in lost data from the backups in DIR too; may be repeated
     ///
     /// DIR is a backup, a checkpoint or a directory of backups. Keys keep their keyspaces and TTLs.
-    /// A value that may have been changed or deleted later is listed as `older`. Without DIR, the
-    /// option changes nothing.
-    #[arg(long, value_name = "DIR", num_args = 0..=1)]
+    /// A value that may have been changed or deleted later is listed as `older`.
+    #[arg(long, value_name = "DIR")]
     pub with: Vec<PathBuf>,
     /// Only print the plan, even with -o
     #[arg(long)]

@@ -18,11 +18,12 @@ use crate::inspect::wal_history::WalHistory;
 use crate::operation::Operation;
 use crate::session::executor::{Outcome, with_executor};
 use crate::session::pairs::PairSource as _;
-use crate::session::{Catalog, IfMissing, Session};
+use crate::session::{self, Catalog, IfMissing, Session};
 use crate::shell_command::ShellCommand;
-use crate::text::glob;
+use crate::text::{glob, history};
+use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
-use crate::{KeyInterval, Keyspace, SeqNo, Settings};
+use crate::{Db, KeyInterval, Keyspace, SeqNo, Settings};
 
 /// The longest undo command that is printed, in bytes. [`Output`] shortens longer messages, and a
 /// shortened command would select the wrong keys.
@@ -37,6 +38,15 @@ enum Selection {
     },
     Range(KeyInterval),
     Pattern(Vec<u8>),
+}
+
+/// The facts that the undo of a delete depends on.
+struct Undo {
+    /// The delete is among these operations.
+    window: Option<RangeInclusive<SeqNo>>,
+    is_served: bool,
+    /// Whether the store still keeps the deleted values.
+    is_open: bool,
 }
 
 /// An option of `rewind` that selects keys.
@@ -78,6 +88,7 @@ pub(crate) fn del(
     let mut after = None;
     let mut seq = None;
     let mut is_served = false;
+    let mut local = None;
     let outcome =
         with_executor(session, IfMissing::Fail, options.no_sync, out, |executor, out| {
             if has_hint {
@@ -90,6 +101,9 @@ pub(crate) fn del(
             }
             seq = executor.seqno_for_summary(out)?;
             is_served = executor.has_used_server();
+            if has_hint {
+                local = session.local_db();
+            }
             Ok(outcome)
         })?;
 
@@ -99,7 +113,11 @@ pub(crate) fn del(
     };
     if has_hint {
         let window = before.zip(after).map(|(before, after)| before.plus(1)..=after);
-        print_hint(args, &selection, count, window, is_served, out)?;
+        let undo = Undo { window, is_served, is_open: has_open_undo(local, session, out) };
+        if is_served && undo.is_open && count != Some(0) {
+            hint_at_held_space(args, out)?;
+        }
+        print_hint(args, &selection, count, undo, out)?;
     }
     let deleted = if matches!(selection, Selection::Pattern(_)) { count } else { None };
     out.end(Status::Done, fields!(seq, deleted))
@@ -236,14 +254,41 @@ fn list(selection: &Selection, session: &Session, out: &mut Output) -> CliResult
     out.end(if is_unmet { Status::Negative } else { Status::Done }, fields!(would_delete: count))
 }
 
+/// Asks the handle that has made the delete, or else the server, whether it can be undone. The undo of an
+/// earlier delete never lasts longer.
+fn has_open_undo(local: Option<Db>, session: &Session, out: &mut Output) -> bool {
+    if let Some(db) = local {
+        return db.undo_room().is_some();
+    }
+    // The delete is durable, so a failure must not fail the command.
+    #[cfg(all(feature = "server", unix))]
+    if let Ok(Some(is_open)) =
+        session.native().ask_server(out, |server, _| server.has_open_undo().map(Some))
+    {
+        return is_open;
+    }
+    session.native().read(out, |db| Ok(db.undo_room().is_some())).unwrap_or(false)
+}
+
+/// Says why a delete frees no space yet, if the server's disk is nearly full.
+fn hint_at_held_space(args: &Args, out: &mut Output) -> CliResult<()> {
+    let dir = args.store.dir()?;
+    if OsVfs.space(dir).is_some_and(|(free, _)| free < session::kept_free_space(dir))
+        && let Ok(db) = waiting::retry_while_moved(|| Db::open_read_only(dir))
+        && let Some(text) = history::describe_space(&db)
+    {
+        out.hint(format_args!("the disk is nearly full, and {text}"));
+    }
+    Ok(())
+}
+
 /// Names the deleted keys, and prints the command that undoes exactly this delete. `count` is the
-/// number of matches, or for a range whether it had a key. The delete is among the operations in `window`.
+/// number of matches, or for a range whether it had a key.
 fn print_hint(
     args: &Args,
     selection: &Selection,
     count: Option<u64>,
-    window: Option<RangeInclusive<SeqNo>>,
-    is_served: bool,
+    Undo { window, is_served, is_open }: Undo,
     out: &mut Output,
 ) -> CliResult<()> {
     if let Selection::Range(range) = selection
@@ -284,6 +329,13 @@ fn print_hint(
         ));
         return Ok(());
     };
+
+    if !is_open {
+        out.hint(format_args!(
+            "{deleted}; the disk is full or old-logs is too small for an undo, so only a backup is sure to have them"
+        ));
+        return Ok(());
+    }
 
     // The delete is durable, so a failure to find it must not fail the command.
     let Ok(Some(seqnos)) = seqnos_of_delete(args, selection, count, window, is_served) else {

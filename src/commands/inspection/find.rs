@@ -286,7 +286,7 @@ fn report_version(
     let VersionPlace { offset, size, position, table, .. } = version.place;
     let op = table.is_none().then_some(position);
     let in_table = table.map(|(_, block)| fields!(block, entry: position));
-    let VersionDetail { is_operand, timestamp, columns, blob } = version.detail;
+    let VersionDetail { is_operand, timestamp, columns, blob, .. } = version.detail;
     let columns = columns.iter().map(|(name, value)| {
         fields!(name: ByteString(name), value_size: value.len(), value: values.then_some(ByteString(value)))
     });

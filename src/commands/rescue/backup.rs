@@ -33,7 +33,7 @@ pub(crate) fn back_up(
     let backups = waiting::retry_while_locked(args.store.wait, open)?;
     let made = check::with_progress(out.bytes_bar("verify", None), |options| {
         let verify_by = (!backup_args.no_verify).then_some(options);
-        session.native().read(out, |db| backups.make(db, verify_by))
+        session.native().copy(out, |db| backups.make(db, verify_by))
     })?;
 
     // Print the path first, because the backup exists even if removing old backups fails.

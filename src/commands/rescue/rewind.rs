@@ -9,14 +9,15 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::cli::args::RangeArgs;
 use crate::cli::{
     ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, range,
-    signals, waiting,
+    waiting,
 };
 use crate::commands::args::{ApplyArgs, Args, RewindArgs};
 use crate::commands::import_export::apply::apply_file;
 use crate::commands::inspection::progress::Inspection;
 use crate::commands::rescue::undo_file::{self, UndoFile, UndoId, UndoWriter};
+use crate::commands::rescue::unknown_keys::{self, RewindListing};
 use crate::inspect::inventory::StoreView;
-use crate::inspect::rewind::{self, CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound};
+use crate::inspect::rewind::{self, RewindItem, RewindQuery, RewindTotals, Rewound};
 use crate::inspect::wal_history::WalHistory;
 use crate::session::{self, Catalog, Session};
 use crate::text::{datetime, expiry, glob};
@@ -24,10 +25,6 @@ use crate::types::utc;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, KeyInterval, Keyspace, SeqNo, backup};
-
-/// The maximum number of unknown keys to list on standard error. A key is unknown if its earlier
-/// value cannot be determined. The same limit applies separately to unknown key ranges.
-const LISTED_MAX: u64 = 10;
 
 /// The user keys that a command line selects.
 struct Selection {
@@ -133,15 +130,8 @@ fn save_and_apply(
     // hundred such rewinds would otherwise end the undo point of the delete that it is reversing.
     let needs_undo_point = comparison.replaces_values && options.key.is_none();
     // The operations name their keyspace, which `--in` may have selected by its number.
-    let applied = session.in_keyspace(None, |session| {
-        let applied = apply_file(&apply, needs_undo_point, session, out);
-        #[cfg(all(feature = "server", unix))]
-        if applied.is_err() && crate::space::is_nearly_full(&OsVfs, dir) {
-            // If this fails too, the first error says more.
-            let _ = ask_server_for_space(&apply.file, session, out);
-        }
-        applied
-    });
+    let applied =
+        session.in_keyspace(None, |session| apply_file(&apply, needs_undo_point, session, out));
     if let Err(error) = applied {
         let path = apply.file.display();
         let moment = options.to.map(|time| format!(" with --to-time {}", utc(time.ms)));
@@ -153,26 +143,6 @@ fn save_and_apply(
     }
     file.remove()?;
     Ok(comparison)
-}
-
-/// Makes a server with a nearly full disk drop its old values, now that the undo file has them. Only a
-/// delete does that, on every member of a cluster, so this function deletes a key that does not exist.
-#[cfg(all(feature = "server", unix))]
-fn ask_server_for_space(
-    undo_file: &std::path::Path,
-    session: &Session,
-    out: &mut Output,
-) -> CliResult<()> {
-    use crate::operation::{Operation, PendingBatch};
-
-    let key = undo_file.file_name().unwrap_or_default().as_encoded_bytes().to_vec();
-    let mut batch = PendingBatch::new(crate::DEFAULT_NAME);
-    batch.push(1, Operation::Expect(None, key.clone(), None)).map_err(Error::InvalidArgument)?;
-    batch
-        .push(2, Operation::DeleteRange(None, KeyInterval::key(&key)))
-        .map_err(Error::InvalidArgument)?;
-    session.native().ask_server(out, |server, _| server.commit(&batch).map(Some))?;
-    Ok(())
 }
 
 fn id_of_undo(args: &Args, options: &RewindArgs, selection: &Selection) -> CliResult<UndoId> {
@@ -220,18 +190,18 @@ fn compare(
     let seq = SeqNo(before_delete.or(options.to_seq).unwrap_or_default());
     let upto = options.to.map_or((seq, seq), |time| history.timeline.last_at(time.ms));
     let range = range::in_keyspace(keyspace, keys.clone());
-    let query = RewindQuery { range, upto, delete_end, now_ms };
+    let query = RewindQuery { range, upto, delete_end, now_ms, checkpoint: None };
     let copies = open_copies(&options.with)?;
 
-    let inspection = Inspection::begin("rewind", /* streams */ undo.is_none(), out);
-    let mut printer =
-        RewindPrinter { options, undo, ahead_ms, inspection, unknown_keys: 0, unknown_ranges: 0 };
+    let listing =
+        RewindListing::new(Inspection::begin("rewind", /* streams */ undo.is_none(), out));
+    let mut printer = RewindPrinter { options, undo, ahead_ms, listing };
     let is_selected =
         |key: &[u8]| pattern.as_ref().is_none_or(|it| glob::matches(it, Keyspace::split(key).1));
     let mut print = |item: RewindItem<'_>| printer.print(item, out);
     let Rewound { totals, replaces_values } =
         rewind::rewind(&OsVfs, (&view, &history), &copies, &query, &is_selected, &mut print)?;
-    Ok(Comparison { totals, status: printer.inspection.end(), replaces_values })
+    Ok(Comparison { totals, status: printer.listing.end(), replaces_values })
 }
 
 /// Returns the selected range of user keys.
@@ -258,7 +228,7 @@ fn keys(args: &Args, options: &RewindArgs, pattern: Option<&[u8]>) -> CliResult<
 }
 
 /// Opens the given checkpoints and backups. A directory of backups expands to all backups in it.
-fn open_copies(paths: &[PathBuf]) -> CliResult<Vec<StoreView>> {
+pub(super) fn open_copies(paths: &[PathBuf]) -> CliResult<Vec<StoreView>> {
     let dirs = paths.iter().map(|path| backup::all(path)).collect::<Result<Vec<_>, Error>>()?;
     dirs.iter().flatten().map(|dir| session::view(dir)).collect()
 }
@@ -267,60 +237,20 @@ struct RewindPrinter<'a, 'f> {
     undo: Option<&'a mut UndoWriter<'f>>,
     options: &'a RewindArgs,
     ahead_ms: u64,
-    inspection: Inspection,
-    /// The number of keys so far whose earlier values are unknown.
-    unknown_keys: u64,
-    /// The number of key ranges so far whose earlier values are unknown.
-    unknown_ranges: u64,
+    listing: RewindListing,
 }
 
 impl RewindPrinter<'_, '_> {
     fn print(&mut self, item: RewindItem<'_>, out: &mut Output) -> CliResult<()> {
-        signals::check()?;
+        self.listing.print(&item, out)?;
         match item {
-            RewindItem::Progress(progress) => self.inspection.progress(progress),
-            RewindItem::Finding(finding) => self.inspection.finding(finding, out),
-            RewindItem::Copy(path, relation) => {
-                let what = match relation {
-                    CopyRelation::Refuted => "is ignored: it has writes that this store never had",
-                    _ => {
-                        "is used only for --guess: it cannot be proven to be a past state of this store"
-                    }
-                };
-                out.warn(format_args!("{} {what}", path.display()));
-                Ok(())
-            }
             RewindItem::Change(key, value) => {
                 self.operation(key, value, /* is_guess */ false, out)
             }
-            RewindItem::UnknownKey(key, why, guess) => {
-                out.report(fields!("unknown", ..key: out.data.key_fields(key), why))?;
-                self.unknown_keys += 1;
-                if self.unknown_keys <= LISTED_MAX && !out.is_json() {
-                    out.hint(format_args!("unknown: {}: {why}", out.data.key(key)));
-                }
-                if self.options.guess
-                    && let Some(value) = guess
-                {
-                    self.operation(key, Some(value), /* is_guess */ true, out)?;
-                }
-                Ok(())
+            RewindItem::UnknownKey(key, _, guess @ Some(_)) if self.options.guess => {
+                self.operation(key, guess, /* is_guess */ true, out)
             }
-            RewindItem::UnknownRange(from, to, why) => {
-                let first = out.data.key_fields(from);
-                let to = Keyspace::split_end(from, to);
-                let ends =
-                    fields!(keyspace: first.keyspace, from: first.key, to: to.map(ByteString));
-                out.report(fields!("unknown_range", ..ends, why))?;
-                self.unknown_ranges += 1;
-                if self.unknown_ranges <= LISTED_MAX && !out.is_json() {
-                    let from = out.data.user_key(Keyspace::split(from).1);
-                    let to = to.map(|to| format!(" and before \"{}\"", out.data.user_key(to)));
-                    let to = to.unwrap_or_default();
-                    out.hint(format_args!("unknown: other keys from \"{from}\" on{to}: {why}"));
-                }
-                Ok(())
-            }
+            _ => Ok(()),
         }
     }
 
@@ -354,7 +284,7 @@ impl RewindPrinter<'_, '_> {
 
 /// Prints a summary of the operations, the keys that could not be restored, and advice.
 fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Output) {
-    let RewindTotals { seq, seq_max, puts, deletes, unchanged, expired, guesses, .. } = *totals;
+    let RewindTotals { seq, puts, deletes, unchanged, expired, guesses, .. } = *totals;
     let puts = plural(puts, "put");
     let deletes = plural(deletes, "delete");
     let unchanged = plural(unchanged, "key");
@@ -379,24 +309,7 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
     if totals.unknown + totals.unknown_ranges == 0 {
         return;
     }
-    let keys = plural(totals.unknown, "key");
-    let ranges = plural(totals.unknown_ranges, "range");
-    let unknown = match (totals.unknown, totals.unknown_ranges) {
-        (_, 0) => keys,
-        (0, _) => format!("any number of keys in {ranges}"),
-        _ => format!("{keys}, and any number of others in {ranges}"),
-    };
-    out.warn(format_args!(
-        "recovery is incomplete: the earlier state is unknown for {unknown}; --json lists them all"
-    ));
-
-    if seq_max > seq {
-        out.hint(format_args!(
-            "the given time falls between seqno {seq} and {seq_max}; use --to-seq to choose an exact point"
-        ));
-    } else if options.with.is_empty() {
-        out.hint("a checkpoint or backup may have the missing values; add --with DIR");
-    }
+    unknown_keys::warn_of_unknown(totals, "recovery is incomplete", &options.with, out);
     match (guesses, options.guess) {
         (0, _) => {}
         (_, true) => {

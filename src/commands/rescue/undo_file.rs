@@ -17,8 +17,9 @@ use tempfile::NamedTempFile;
 
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard};
 use crate::inspect::rewind::{RewindTotals, UNDO_PREFIX};
+use crate::session;
 use crate::shell_command::ShellCommand;
-use crate::space;
+use crate::space::Room;
 use crate::text::json;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::{OsVfs, sync_file};
@@ -134,7 +135,7 @@ impl UndoFile {
     }
 
     /// Starts to write the file, under a temporary name and readable only by its owner.
-    pub(crate) fn create(&self, store: &Path) -> CliResult<UndoWriter<'_>> {
+    pub(crate) fn create<'a>(&'a self, store: &'a Path) -> CliResult<UndoWriter<'a>> {
         // A killed command may have left a temporary file, of which nothing was applied.
         let prefix = format!("{}.tmp-", self.name);
         for name in OsVfs.list(&self.dir)? {
@@ -143,13 +144,16 @@ impl UndoFile {
             }
         }
 
+        let kept_free = session::kept_free_space(store);
+        let room = Room { vfs: &OsVfs, store, target: &self.dir, kept_free };
         let file = NamedTempFile::with_prefix_in(prefix, &self.dir);
         Ok(UndoWriter {
             target: self,
             file: BufWriter::new(file.map_err(|error| self.save_error(error))?),
             checksum: crc32fast::Hasher::new(),
-            // The rest is for the restored values.
-            room: space::room(&OsVfs, store, &self.dir) / 4 * 3,
+            size: 0,
+            size_max: share_of(room.size()),
+            room,
             batch_count: 0,
             batch_size: 0,
         })
@@ -177,8 +181,9 @@ pub(crate) struct UndoWriter<'a> {
     target: &'a UndoFile,
     file: BufWriter<NamedTempFile>,
     checksum: crc32fast::Hasher,
-    /// The bytes that the file may still take.
-    room: u64,
+    size: u64,
+    size_max: u64,
+    room: Room<'a>,
     batch_count: usize,
     batch_size: usize,
 }
@@ -221,14 +226,25 @@ impl UndoWriter<'_> {
     }
 
     fn write(&mut self, bytes: &[u8]) -> CliResult<()> {
-        let Some(room) = self.room.checked_sub(bytes.len() as u64) else {
+        let size = self.size + bytes.len() as u64;
+        if size > self.size_max {
+            OsVfs.sync_space(self.room.target);
+            self.size_max = share_of(self.room.size().saturating_add(self.size));
+        }
+        if size > self.size_max {
             let why = io::Error::new(ErrorKind::StorageFull, "the disk has too little free space");
             return Err(self.target.save_error(why));
-        };
-        self.room = room;
+        }
+
+        self.size = size;
         self.checksum.update(bytes);
         self.file.write_all(bytes).map_err(|error| self.target.save_error(error))
     }
+}
+
+/// Returns the part of the spare space that an undo file may take. The rest is for the restored values.
+fn share_of(room: u64) -> u64 {
+    room / 4 * 3
 }
 
 /// Warns of the undo files that interrupted commands have left in a store's directory, and returns

@@ -1,6 +1,5 @@
 //! `compact`: compacts a range of keys and reports the result.
 
-use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -13,8 +12,7 @@ use crate::commands::args::{Args, CompressionArgs};
 use crate::commands::inspection::lsm;
 use crate::commands::rescue::undo_file;
 use crate::session::{self, Ending, IfMissing, Opening, Session, Writer};
-use crate::vfs::os::OsVfs;
-use crate::vfs::{Access, Vfs as _};
+use crate::text::history;
 use crate::{Db, DroppedEntries, Error, KeyInterval, LevelStats};
 
 /// How often the progress bar is updated and signals are checked.
@@ -42,6 +40,9 @@ struct Compacted {
     counters: [u64; 12],
     /// Whether the store still has the values of a recent delete.
     has_open_undo: bool,
+    retained_bytes: u64,
+    /// The reason why an erasure has left deleted data.
+    unerased: Option<String>,
 }
 
 /// Compacts everything in the range into one sorted run.
@@ -64,22 +65,17 @@ pub(crate) fn compact(
 
     let dir = args.store.dir()?;
     let compacted = compact_scope(args, &scope, compression, session, out)?;
-    print(&compacted, retained_bytes(dir)?, out)?;
+    print(&compacted, out)?;
+    if let Some(why) = &compacted.unerased {
+        out.warn(format_args!("the store's files still have deleted data: {why}"));
+        return Ok(Status::Losses);
+    }
 
     // An undo file has deleted values too, but it may be their only copy.
     if erases_history && undo_file::warn_of_leftovers(dir, out) {
         return Ok(Status::Losses);
     }
     Ok(Status::Done)
-}
-
-/// Returns the total size of the retained WALs and bulk loads.
-fn retained_bytes(dir: &Path) -> CliResult<u64> {
-    let names = OsVfs.list(dir)?.into_iter().filter(|name| name.ends_with(".old"));
-    // A server may remove a file meanwhile.
-    let sizes =
-        names.filter_map(|name| OsVfs.open(&dir.join(name), Access::Read).ok()?.size().ok());
-    Ok(sizes.sum())
 }
 
 fn compact_scope(
@@ -138,21 +134,25 @@ fn compact_locally(
 
     let before = lsm::total(&db.tables());
     let counters_before = db.stats().compaction_counters();
+    let mut unerased = None;
     if !scope.is_empty() {
         let work = || {
             if scope.erases_history {
-                db.erase_history()
-            } else {
-                db.compact(range::bounds(&range))
+                return db.erase_history_and_check();
             }
+            db.compact(range::bounds(&range)).map_err(|error| history::explain(error, db))?;
+            Ok(None)
         };
-        run(db, Some(estimated_input_bytes(db, &range)), &work, shutdown, out)?;
+        let input_bytes = estimated_input_bytes(db, &range);
+        unerased = run(db, Some(input_bytes), &work, shutdown, out)?.flatten();
     }
 
     let after = lsm::total(&db.tables());
     let counters_after = db.stats().compaction_counters();
     let counters = std::array::from_fn(|at| counters_after[at].1 - counters_before[at].1);
-    Ok(Compacted { before, after, counters, has_open_undo: db.undo_room().is_some() })
+    let has_open_undo = db.undo_room().is_some();
+    let retained_bytes = db.retained_size();
+    Ok(Compacted { before, after, counters, has_open_undo, retained_bytes, unerased })
 }
 
 /// Runs the compaction in the server that has the store open. The statistics include work that the
@@ -166,16 +166,14 @@ fn compact_via_server(
     out: &mut Output,
 ) -> CliResult<Compacted> {
     let before = session.native().read(out, |db| Ok(lsm::total(&db.tables())))?;
-    if scope.is_empty() {
-        // The server would take an empty end for a missing one.
-        let has_open_undo = server.has_open_undo()?;
-        return Ok(Compacted { before, after: before, counters: [0; 12], has_open_undo });
+    let mut counters = [0; 12];
+    // The server would take an empty end for a missing one.
+    if !scope.is_empty() {
+        let mut words = scope.range.as_ref().map_or(Vec::new(), |range| range_words(args, range));
+        // The default is spelt out, because it was the opposite in a server that is not upgraded yet.
+        words.push(if scope.erases_history { b"ERASEHISTORY" } else { b"KEEPHISTORY" });
+        counters = server.compact(&words)?;
     }
-
-    let mut words = scope.range.as_ref().map_or(Vec::new(), |range| range_words(args, range));
-    // The default is spelt out, because it was the opposite in a server that is not upgraded yet.
-    words.push(if scope.erases_history { b"ERASEHISTORY" } else { b"KEEPHISTORY" });
-    let counters = server.compact(&words)?;
 
     let dir = args.store.dir()?;
     let db = crate::cli::waiting::retry_while_moved(|| Db::open_read_only(dir))?;
@@ -184,7 +182,9 @@ fn compact_via_server(
         Err(CommandError::Disconnected(_)) => db.undo_room().is_some(),
         answer => answer?,
     };
-    Ok(Compacted { before, after: lsm::total(&db.tables()), counters, has_open_undo })
+    let after = lsm::total(&db.tables());
+    let retained_bytes = db.retained_size();
+    Ok(Compacted { before, after, counters, has_open_undo, retained_bytes, unerased: None })
 }
 
 /// Returns the arguments with which a server's request selects a range in the keyspace of `--in`.
@@ -240,8 +240,9 @@ fn estimated_input_bytes(db: &Db, range: &KeyInterval) -> u64 {
 }
 
 /// Prints the tree's totals before and after, the work done, and the history that is left.
-fn print(compacted: &Compacted, retained_bytes: u64, out: &mut Output) -> CliResult<()> {
-    let Compacted { before, after, counters, has_open_undo } = compacted;
+fn print(compacted: &Compacted, out: &mut Output) -> CliResult<()> {
+    let Compacted { before, after, counters, has_open_undo, .. } = compacted;
+    let retained_bytes = compacted.retained_bytes;
     let [_, tombstones, compactions, moves, read_bytes, written_bytes, flushed, ..] = *counters;
     let [.., overwritten, deleted, expired, evicted, expired_to_tombstones] = *counters;
     let dropped = DroppedEntries { overwritten, deleted, expired, evicted, tombstones };

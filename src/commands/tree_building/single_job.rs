@@ -84,7 +84,10 @@ fn request(
                 None => KeyInterval::default(),
             };
             let level = options.level.map(Level);
-            let work = || db.single_job(level, range::bounds(&range), options.dry_run);
+            let work = || {
+                let report = db.single_job(level, range::bounds(&range), options.dry_run);
+                report.map_err(|error| crate::text::history::explain(error, db))
+            };
             Ok(match compact::run(db, /* input_bytes */ None, &work, shutdown, out)?.flatten() {
                 Some(report) => Answer::Job(Box::new(report)),
                 None => Answer::NoJob(db.compaction_rules()),

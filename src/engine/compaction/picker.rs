@@ -9,7 +9,7 @@ pub(crate) mod delete_only;
 pub(crate) mod fifo;
 mod hybrid;
 mod leveled;
-pub(super) mod manual;
+pub(crate) mod manual;
 pub(crate) mod reclaim;
 pub(crate) mod rule;
 mod slice;
@@ -24,6 +24,7 @@ use super::{Action, Debt, Job, PickerInputs, Strategy, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level};
 use bottom::KnownFacts;
+pub(crate) use common::compressed_size;
 use manual::ManualTarget;
 pub(crate) use slice::KeySpan;
 

@@ -46,12 +46,8 @@ pub(crate) struct Observed<'a> {
 
     /// Whether an ingest is changing the tree, or a job has found corruption.
     pub(crate) is_paused: bool,
-    /// The oldest manual compaction that a caller waits for.
-    pub(crate) manual: Option<ManualTarget<'a>>,
-    /// The oldest request for a single job.
-    pub(crate) wanted: Option<&'a WantedJob>,
-    /// The last write of the oldest caller that waits for the jobs that are due.
-    pub(crate) awaited_upto: Option<SeqNo>,
+    /// The oldest request of a caller.
+    pub(crate) request: Option<Requested<'a>>,
     /// The last durable delete, if it is time to free space on a full disk.
     pub(crate) deletes_upto: Option<SeqNo>,
 
@@ -67,18 +63,26 @@ pub(crate) struct Observed<'a> {
     pub(crate) now_ms: u64,
 }
 
+/// The work that a caller waits for.
+#[derive(Clone, Copy)]
+pub(crate) enum Requested<'a> {
+    /// A manual compaction.
+    Range(ManualTarget<'a>),
+    Job(&'a WantedJob),
+    /// The jobs that the writes up to this one have made due.
+    DueJobs(SeqNo),
+}
+
 /// The next action of the compaction worker.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     Run(Pick),
     /// The attempt has freed what it could on the full disk.
     EndFreeing,
-    /// The oldest manual compaction is complete.
-    EndManual,
-    /// This job answers the oldest request for a single job, or there is no such job.
-    Answer(Option<Job>),
-    /// The oldest waiting caller has all its jobs done.
-    EndWait,
+    /// This job is part of the oldest request.
+    Serve(Job),
+    /// The oldest request needs no further job.
+    EndRequest,
     /// Jobs may be due, but none may start. The worker sleeps this many microseconds, or until it is woken.
     Postpone(Option<u64>),
     /// No job is due. The worker sleeps likewise.
@@ -120,26 +124,30 @@ pub(crate) fn decide(schedule: &mut Schedule, mut seen: Observed<'_>) -> Decisio
     }
 
     // 2. Run a manual compaction, or the single job that a caller has asked for.
-    if let Some(target) = seen.manual {
-        return pick_manual(target, &seen).map_or(Decision::EndManual, Decision::Run);
-    }
-    match seen.wanted {
-        Some(WantedJob::MergeDown { level, from, to }) => {
+    let serve = |pick: Option<Pick>| match pick {
+        Some(Pick::Job(job)) => Decision::Serve(job),
+        Some(preparation) => Decision::Run(preparation),
+        None => Decision::EndRequest,
+    };
+    let awaited_upto = match seen.request {
+        Some(Requested::Job(WantedJob::Next)) => {
+            return serve(take_upkeep(schedule, Mode::Step, &seen));
+        }
+        Some(Requested::DueJobs(upto)) => Some(upto),
+        // The FIFO strategy only drops SSTables, and never rewrites them.
+        Some(_) if seen.strategy.is_fifo() => return Decision::EndRequest,
+        Some(Requested::Range(target)) => {
+            return serve(picker::pick_range(&seen.shape, &seen.limits, seen.facts, target));
+        }
+        Some(Requested::Job(WantedJob::MergeDown { level, from, to })) => {
             let job = manual::pick_merge_down(&seen.shape, *level, from.as_deref(), to.as_deref());
-            return Decision::Answer(job.filter(|_| !seen.strategy.is_fifo()));
+            return serve(job.map(Pick::Job));
         }
-        Some(WantedJob::Next) => {
-            return match take_upkeep(schedule, Mode::Step, &seen) {
-                Some(Pick::Job(job)) => Decision::Answer(Some(job)),
-                Some(preparation) => Decision::Run(preparation),
-                None => Decision::Answer(None),
-            };
-        }
-        None => {}
-    }
+        None => None,
+    };
 
     // The remaining work is upkeep, and the mode limits it.
-    let mode = Mode::of(schedule, &seen);
+    let mode = Mode::of(schedule, awaited_upto);
     match mode {
         Mode::Closing { upto: None } => return Decision::Rest(until_freeing),
         Mode::Closing { upto: Some(upto) } | Mode::Awaited { upto } => {
@@ -154,8 +162,8 @@ pub(crate) fn decide(schedule: &mut Schedule, mut seen: Observed<'_>) -> Decisio
         return Decision::Run(pick);
     }
 
-    if seen.awaited_upto.is_some() {
-        return Decision::EndWait;
+    if awaited_upto.is_some() {
+        return Decision::EndRequest;
     }
     let needs_checks = seen.auto_compacts && seen.may_have_garbage;
     let until_check = needs_checks.then(|| until_check_us(&schedule.garbage, &seen));
@@ -195,11 +203,11 @@ fn take_upkeep(schedule: &mut Schedule, mode: Mode, seen: &Observed<'_>) -> Opti
 }
 
 impl Mode {
-    fn of(schedule: &Schedule, seen: &Observed<'_>) -> Mode {
+    fn of(schedule: &Schedule, awaited_upto: Option<SeqNo>) -> Mode {
         if schedule.closing.is_some() {
-            return Mode::Closing { upto: seen.awaited_upto };
+            return Mode::Closing { upto: awaited_upto };
         }
-        seen.awaited_upto.map_or(Mode::Normal, |upto| Mode::Awaited { upto })
+        awaited_upto.map_or(Mode::Normal, |upto| Mode::Awaited { upto })
     }
 }
 
@@ -257,14 +265,6 @@ fn take_freeing_work(plan: &mut Option<Vec<TableSample>>, seen: &Observed<'_>) -
         *plan = None;
     }
     Some(Pick::Job(job))
-}
-
-fn pick_manual(target: ManualTarget<'_>, seen: &Observed<'_>) -> Option<Pick> {
-    // The FIFO strategy only drops SSTables, and never rewrites them.
-    if seen.strategy.is_fifo() {
-        return None;
-    }
-    picker::pick_range(&seen.shape, &seen.limits, seen.facts, target)
 }
 
 /// Hides the writes after `upto`, whose jobs could keep a caller waiting for ever.

@@ -1,4 +1,4 @@
-//! Compaction state shared by the threads of a store: manual requests, the running job and limits.
+//! Compaction state shared by the threads of a store: the requests of callers, the running job and limits.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use super::picker::manual::ManualTarget;
 use super::picker::reclaim::TableSample;
 use super::report::JobReport;
 use crate::engine::read::horizon::ReaderHorizon;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::types::{FileNumber, Level, SeqNo};
 
 /// The state of a store's compactions.
@@ -26,9 +26,8 @@ pub(crate) struct Compactions {
 
 #[derive(Debug, Default)]
 pub(crate) struct CompactionState {
-    pub(crate) manual: VecDeque<Arc<ManualCompaction>>,
-    pub(crate) requests: VecDeque<Arc<JobRequest>>,
-    pub(crate) waits: VecDeque<Arc<CompactionWait>>,
+    /// The worker serves the requests in this order.
+    pub(crate) requests: VecDeque<Arc<CompactionRequest>>,
     pub(crate) running: Option<JobRange>,
     /// The number of [`CompactionPause`] guards, which keep the next job from starting.
     pub(crate) pauses: u32,
@@ -43,35 +42,42 @@ pub(crate) struct CompactionState {
 }
 
 impl CompactionState {
-    /// Ends the oldest manual compaction.
-    pub(crate) fn end_manual(&mut self) {
-        if let Some(manual) = self.manual.pop_front() {
-            manual.done.store(true, Ordering::Release);
+    pub(crate) fn add_request(&mut self, request: &Arc<CompactionRequest>) {
+        self.requests.push_back(Arc::clone(request));
+        self.schedule.retry_now();
+        if self.requests.len() == 1 {
+            self.begin_request();
         }
     }
 
-    /// Gives a request its answer.
-    pub(crate) fn end_request(&mut self, request: &JobRequest, answer: Result<Option<JobReport>>) {
-        self.requests.retain(|other| !std::ptr::eq(&**other, request));
-        let _ = request.answer.set(answer);
-        self.schedule.forget_plan();
+    /// Removes a request from the queue, if it is still there.
+    pub(crate) fn remove_request(&mut self, request: &Arc<CompactionRequest>) {
+        let Some(index) = self.requests.iter().position(|it| Arc::ptr_eq(it, request)) else {
+            return;
+        };
+        self.requests.remove(index);
+        if let RequestedWork::Job { .. } = request.work {
+            self.schedule.forget_plan();
+        }
+        if index == 0 {
+            self.begin_request();
+        }
+    }
+
+    /// Prepares the schedule for the request that has become the first one.
+    fn begin_request(&mut self) {
+        // No request covers later writes, so jobs may still be due after it.
+        self.up_to_date = false;
+        match self.requests.front().map(|request| &request.work) {
+            Some(RequestedWork::Job { .. }) => self.schedule.forget_plan(),
+            Some(RequestedWork::DueJobs { .. }) => self.schedule.check_now(),
+            Some(RequestedWork::Range(_)) | None => {}
+        }
     }
 
     /// Whether a caller waits for the jobs that are due, or for the next of them.
     pub(crate) fn is_awaited(&self) -> bool {
-        !self.waits.is_empty() || !self.requests.is_empty()
-    }
-
-    /// Ends the wait of the oldest caller.
-    pub(crate) fn end_wait(&mut self) {
-        if let Some(wait) = self.waits.pop_front() {
-            wait.done.store(true, Ordering::Release);
-        }
-        // The wait did not cover later writes, so jobs may still be due. The next caller needs its own check.
-        self.up_to_date = false;
-        if !self.waits.is_empty() {
-            self.schedule.check_now();
-        }
+        self.requests.iter().any(|request| !matches!(request.work, RequestedWork::Range(_)))
     }
 }
 
@@ -240,21 +246,24 @@ pub(crate) struct ClosingWork {
     pub(crate) reclaimed_bytes: u64,
 }
 
-/// A queued request to run the jobs that the writes up to `upto` have made necessary.
+/// Work that a caller waits for.
 #[derive(Debug)]
-pub(crate) struct CompactionWait {
-    pub(crate) upto: SeqNo,
-    pub(crate) done: AtomicBool,
+pub(crate) struct CompactionRequest {
+    pub(crate) work: RequestedWork,
+    /// Whether a job must give up rather than make the store drop its history for space.
+    pub(crate) keeps_history: bool,
+    /// The answer has a report only for a single job.
+    pub(crate) answer: OnceLock<Result<Option<JobReport>>>,
 }
 
-/// A queued request for one job.
 #[derive(Debug)]
-pub(crate) struct JobRequest {
-    pub(crate) wanted: WantedJob,
-    /// Whether the job is only predicted.
-    pub(crate) is_dry_run: bool,
-    /// The answer has no report if there is no such job.
-    pub(crate) answer: OnceLock<Result<Option<JobReport>>>,
+pub(crate) enum RequestedWork {
+    /// The compaction of a key range into one run.
+    Range(ManualCompaction),
+    /// One job, or only its prediction.
+    Job { wanted: WantedJob, is_dry_run: bool },
+    /// The jobs that the writes up to `upto` have made necessary.
+    DueJobs { upto: SeqNo },
 }
 
 /// The job that a caller asks for.
@@ -266,7 +275,7 @@ pub(crate) enum WantedJob {
     MergeDown { level: Level, from: Option<Vec<u8>>, to: Option<Vec<u8>> },
 }
 
-/// A queued request to compact a key range into one run.
+/// The bounds of a compaction that a caller has asked for.
 #[derive(Debug)]
 pub(crate) struct ManualCompaction {
     pub(crate) from: Option<Vec<u8>>,
@@ -277,11 +286,6 @@ pub(crate) struct ManualCompaction {
     /// The time of the request. Only values that expired by then are dropped; otherwise the
     /// compaction might never finish.
     pub(crate) now_ms: u64,
-    /// Whether the compaction must give up rather than make the store drop its history for space.
-    pub(crate) keeps_history: bool,
-    pub(crate) done: AtomicBool,
-    /// The reason why it has given up.
-    pub(crate) refusal: OnceLock<Error>,
 }
 
 impl ManualCompaction {

@@ -21,16 +21,17 @@ use std::sync::Arc;
 use super::Db;
 use crate::engine::counters::HandleCounters;
 use crate::engine::memtable::Memtable;
+use crate::engine::open;
 use crate::engine::open::load::{self, MissingCurrent};
 use crate::engine::read::reader::{ReadPin, StoreReader};
 use crate::engine::settings::Settings;
+use crate::engine::space::Room;
 use crate::engine::tree::files::{FileManager, WriteFailure, or_current_dir};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
 use crate::engine::write::manifest::Manifest;
 use crate::engine::write::memtable_output::MemtableOutput;
 use crate::engine::write::wal::Wal;
-use crate::engine::{open, space};
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
 use crate::format::edit::{Edit, Reason, StoreInfo};
@@ -47,6 +48,10 @@ use crate::vfs::{self, Access, Advice, File, Fill, Lock, Vfs};
 
 /// Bytes copied with one read and one write.
 const COPY_SIZE: usize = 1 << 20;
+
+/// The job in the properties of an SSTable with a checkpoint's own changes. With the job 0, `rewind` would
+/// take those changes for writes of the original.
+const CHANGING_JOB: u64 = 1;
 
 /// A completed checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,6 +128,17 @@ impl Db {
         dir: &Path,
         source: TableSource<'_>,
     ) -> Result<Checkpoint> {
+        self.checkpoint_and_change(dir, source, |_| Ok(()))
+    }
+
+    /// Makes a checkpoint that also has the batches that `change` passes on. They are part of it before it
+    /// becomes a store, so no reader and no crash finds it without them.
+    pub(crate) fn checkpoint_and_change<E: From<Error>>(
+        &self,
+        dir: &Path,
+        source: TableSource<'_>,
+        change: impl FnOnce(&mut dyn FnMut(&WriteBatch) -> Result<()>) -> Result<(), E>,
+    ) -> Result<Checkpoint, E> {
         self.reader.check_may_wait()?;
         if let Some(writer) = &self.writer {
             writer.wait_for_queued_writes();
@@ -150,7 +166,7 @@ impl Db {
             files,
             checkpoint: Checkpoint { store, last_seqno: seqno, ..Checkpoint::default() },
         };
-        let checkpoint = builder.run(time);
+        let checkpoint = builder.run(time, change);
         if checkpoint.is_err() {
             // Ignore errors: if cleanup fails, the marker file stays and identifies the leftovers
             // as an unfinished checkpoint.
@@ -194,16 +210,23 @@ impl Db {
 impl CheckpointBuilder<'_> {
     /// Writes the checkpoint. `time` is an extra batch that advances the checkpoint's clock, so
     /// that keys stay expired if reads have already found them expired. It is `None` if not needed.
-    fn run(mut self, time: Option<WriteBatch>) -> Result<Checkpoint> {
+    fn run<E: From<Error>>(
+        mut self,
+        time: Option<WriteBatch>,
+        change: impl FnOnce(&mut dyn FnMut(&WriteBatch) -> Result<()>) -> Result<(), E>,
+    ) -> Result<Checkpoint, E> {
         create_marker(&*self.files.vfs, &self.files.dir)?;
 
         let mut tables = self.link_or_copy_tables()?;
         tables.extend(self.write_memtables()?);
-        if let Some(batch) = time
-            && let Some(table) = self.write_last_batch(&batch)?
-        {
-            tables.push((Level(0), table));
+        let mut add = |batch: &WriteBatch, job| {
+            tables.extend(self.write_last_batch(batch, job)?.map(|table| (Level(0), table)));
+            Ok(())
+        };
+        if let Some(batch) = &time {
+            add(batch, 0)?;
         }
+        change(&mut |batch| add(batch, CHANGING_JOB))?;
         self.checkpoint.tables = tables.len() as u64;
         self.checkpoint.table_bytes = tables.iter().map(|(_, table)| table.size).sum();
 
@@ -228,7 +251,8 @@ impl CheckpointBuilder<'_> {
             }
         }
 
-        self.check_room(unlinked.iter().map(|table| table.meta.size).sum())?;
+        let copied_size = unlinked.iter().map(|table| table.meta.size).sum();
+        self.check_room(copied_size, &Vec::from_iter(superversion.memtables()))?;
         for table in unlinked {
             let to = self.files.table_path(table.meta.number);
             copy(&*table.open_file()?, &*self.files.vfs, &to)?;
@@ -236,23 +260,23 @@ impl CheckpointBuilder<'_> {
         Ok(tables)
     }
 
-    /// Fails if the disk cannot spare the space for these copies and for the memtables.
-    fn check_room(&self, copied_size: u64) -> Result<()> {
-        let room = space::room(&*self.files.vfs, &self.reader.files.dir, &self.files.dir);
-        let memtables = || self.superversion.memtables();
-        if copied_size + memtables().map(|it| it.size_bytes()).sum::<u64>() <= room {
+    /// Fails if the disk cannot spare the space for these copies and memtables.
+    fn check_room(&self, copied_size: u64, memtables: &[&Arc<Memtable>]) -> Result<()> {
+        let room = Room { vfs: &*self.files.vfs, ..self.reader.room_in(&self.files.dir) };
+        if copied_size + memtables.iter().map(|it| it.size_bytes()).sum::<u64>() <= room.size() {
             return Ok(());
         }
 
-        // The exact size takes a pass over the memtables.
-        let now_ms = self.reader.now_ms();
-        let needed = copied_size + memtables().map(|it| it.live_size(now_ms)).sum::<u64>();
-        if needed > room {
-            let remedy = "free some space, or choose a directory on another disk";
-            let action = "copy the store to";
-            return Err(space::refusal(action, &self.files.dir, (needed, room), remedy));
+        // Only writing the memtables shows their compressed size.
+        let options = &self.reader.options;
+        let readers = [self.checkpoint.last_seqno];
+        let mut needed = copied_size;
+        for memtable in memtables {
+            let output = MemtableOutput::copy_of(memtable, &readers, options);
+            needed += output.predict(options, &self.files)?.iter().map(|it| it.size).sum::<u64>();
         }
-        Ok(())
+        let remedy = "free some space, or choose a directory on another disk";
+        room.check("copy the store to", needed, remedy)
     }
 
     /// Links an SSTable into the new store, and returns whether that was possible.
@@ -299,7 +323,7 @@ impl CheckpointBuilder<'_> {
 
         let mut tables = Vec::new();
         for memtable in memtables {
-            if let Some(table) = self.write_memtable(memtable, self.seqno)? {
+            if let Some(table) = self.write_memtable(memtable, self.seqno, 0)? {
                 tables.push((Level(0), table));
             }
         }
@@ -307,29 +331,26 @@ impl CheckpointBuilder<'_> {
     }
 
     /// Writes a memtable as a reader at `seqno` sees it. Returns `None` if that is nothing.
-    fn write_memtable(&self, memtable: &Arc<Memtable>, seqno: SeqNo) -> Result<Option<TableMeta>> {
-        // The SSTable belongs to no job, and replaces no WAL.
-        let job = 0;
-        let compression = self.reader.options.block_compression();
-        let output = MemtableOutput {
-            memtable,
-            readers: &[seqno],
-            job,
-            wals: &[],
-            compression,
-            filter: None,
-            split_keys: &[],
-        };
-        let (mut tables, _) = output.write(&self.files)?;
+    fn write_memtable(
+        &self,
+        memtable: &Arc<Memtable>,
+        seqno: SeqNo,
+        job: u64,
+    ) -> Result<Option<TableMeta>> {
+        let readers = [seqno];
+        let output = MemtableOutput::copy_of(memtable, &readers, &self.reader.options);
+        let (mut tables, _) = MemtableOutput { job, ..output }.write(&self.files)?;
         Ok(tables.pop())
     }
 
-    /// Writes a batch to an SSTable of its own, with the sequence numbers that follow `seqno`.
-    fn write_last_batch(&mut self, batch: &WriteBatch) -> Result<Option<TableMeta>> {
+    /// Writes a batch to an SSTable of its own, with the checkpoint's next sequence numbers.
+    fn write_last_batch(&mut self, batch: &WriteBatch, job: u64) -> Result<Option<TableMeta>> {
         let (memtable, mut writer) = Memtable::new();
-        let count = writer.insert_batch(self.seqno.plus(1), batch.as_bytes());
-        self.checkpoint.last_seqno = self.seqno.plus(count.map_err(Error::InvalidArgument)?);
-        self.write_memtable(&memtable, self.checkpoint.last_seqno)
+        let last = self.checkpoint.last_seqno;
+        let count = writer.insert_batch(last.plus(1), batch.as_bytes());
+        self.checkpoint.last_seqno = last.plus(count.map_err(Error::InvalidArgument)?);
+        self.check_room(0, &[&memtable])?;
+        self.write_memtable(&memtable, self.checkpoint.last_seqno, job)
     }
 
     fn copy_settings(&self) -> Result<()> {

@@ -152,25 +152,19 @@ impl Db {
         FOUND_EXPIRY_MS.take()
     }
 
-    /// Deletes the retained WALs to free space, and returns whether there were any.
-    pub(crate) fn remove_retained_wals(&self) -> bool {
-        let Ok(writer) = self.writer() else { return false };
-        writer.retained_wals.remove_all(&writer.reader.files)
-    }
-
-    /// Whether only the space that a server keeps for deletes is left on the store's disk.
+    /// Whether the disk has less free space than [`Db::keep_free`] has asked for.
     pub(crate) fn is_disk_nearly_full(&self) -> bool {
-        crate::engine::space::is_nearly_full(&*self.reader.files.vfs, &self.reader.files.dir)
+        let kept_free = self.reader.kept_free.load(Ordering::Relaxed);
+        self.disk_space().is_some_and(|(free, _)| free < kept_free)
     }
 
-    /// Tells the store whether its server refuses puts for lack of space. The store then frees all the
-    /// garbage that it can. If that would end an undo, it waits for the next delete.
-    pub(crate) fn set_disk_nearly_full(&self, is_nearly_full: bool) {
+    /// Begins to free all garbage. The history stays, unless the store `has_written`, and finds the disk full.
+    pub(crate) fn free_garbage(&self, has_written: bool) {
         let Ok(writer) = self.writer() else { return };
-        writer.full_disk.is_nearly_full.store(is_nearly_full, Ordering::Relaxed);
-        if is_nearly_full && self.undo_room().is_none() {
-            writer.begin_freeing();
+        if has_written {
+            writer.try_spare_space();
         }
+        writer.free_garbage();
     }
 
     /// Starts the compactions that an earlier process left pending. Otherwise they wait for the

@@ -32,7 +32,7 @@ impl Db {
     }
 
     /// Like `writer`, for a call that covers all earlier writes, including the asynchronous ones.
-    fn writer_after_queue(&self) -> Result<&StoreWriter> {
+    pub(super) fn writer_after_queue(&self) -> Result<&StoreWriter> {
         let writer = self.writer()?;
         writer.wait_for_queued_writes();
         Ok(writer)
@@ -546,12 +546,6 @@ impl Db {
         }
     }
 
-    /// Returns how many more bytes of writes the oldest undo survives, if a delete can be undone.
-    #[cfg(feature = "cli")]
-    pub(crate) fn undo_room(&self) -> Option<u64> {
-        self.reader.undo_room()
-    }
-
     /// Ends the undo of all range deletes so far, as the passing of ten minutes does.
     #[cfg(feature = "lab")]
     pub(crate) fn end_undo(&self) {
@@ -575,18 +569,18 @@ impl Db {
     }
 
     /// Removes all deleted and overwritten data that no snapshot needs from the store's files. Earlier
-    /// writes can then no longer be undone.
+    /// writes can then no longer be undone. A file that an iterator reads stays until that is dropped.
     ///
     /// It ends the undo of recent range deletes, and works like [`Db::compact_all`]. It then verifies the
     /// SSTables that it did not rewrite. Finally it removes the retained WALs, and the old manifests if
     /// they contain a deleted key.
     ///
     /// # Errors
-    /// As [`Db::compact_all`]. After corruption, the retained WALs and the old manifests are kept for a
-    /// repair.
+    /// As [`Db::compact_all`]. If the compaction is not expected to fit on the disk, nothing is erased.
+    /// After corruption, the retained WALs and the old manifests are kept for a repair.
     #[doc(alias("purge", "vacuum"))]
     pub fn erase_history(&self) -> Result<()> {
-        self.writer_after_queue()?.compact_and_purge()
+        self.writer_after_queue()?.erase_history().map(drop)
     }
 
     /// Waits for the flushes and compactions that the earlier writes have made necessary. Later writes

@@ -137,6 +137,9 @@ impl LoadedStore {
     }
 }
 
+pub(super) const UNFINISHED_COPY: &str =
+    "it holds an unfinished checkpoint, restore or repair; repeat the command that began it";
+
 /// The state of a directory without CURRENT.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum MissingCurrent {
@@ -147,6 +150,18 @@ pub(crate) enum MissingCurrent {
     Unfinished,
     /// The directory holds foreign files, such as the one named.
     Taken(String),
+}
+
+/// Fails if a checkpoint, a restore or a repair was interrupted while it wrote this directory.
+pub(crate) fn refuse_unfinished_copy(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+    let has = |name| vfs.exists(&dir.join(name)).unwrap_or(false);
+    if has(filename::CHECKPOINT_TEMP)
+        && !has(filename::CURRENT)
+        && matches!(classify_missing_current(vfs, dir), Ok(MissingCurrent::Unfinished))
+    {
+        return Err(Error::NoStore { path: dir.to_owned(), detail: UNFINISHED_COPY.to_owned() });
+    }
+    Ok(())
 }
 
 /// Examines a directory without CURRENT.

@@ -242,10 +242,7 @@ fn load_with_retries<T>(
 fn load_read_only(vfs: &dyn Vfs, dir: &Path, plan: Option<&ReadPlan<'_>>) -> Result<LoadedStore> {
     match record::read_current(vfs, dir)? {
         Some(number) => load::load(vfs, dir, number, Access::Read, plan),
-        None => {
-            load::classify_missing_current(vfs, dir)?;
-            Err(no_store(dir, "it has no CURRENT"))
-        }
+        None => Err(super::no_current(vfs, dir)),
     }
 }
 

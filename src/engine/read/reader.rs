@@ -60,6 +60,8 @@ pub(crate) struct StoreReader {
     pub(crate) snapshots: SnapshotList,
     pub(crate) undo: Mutex<UndoPoints>,
     pub(crate) new_keyspaces: Arc<NewKeyspaces>,
+    /// The bytes that copies and manual compactions must leave free on the store's disk.
+    pub(crate) kept_free: AtomicU64,
 
     /// The store's directory lock. Present only on writing handles, and held until the last handle
     /// and the last snapshot are dropped.

@@ -7,6 +7,7 @@
 //! Invariant: a saved point that has ended never returns to this handle. Every point in a job's edit
 //! was therefore kept by that job, or is newer than everything that the job read.
 
+use super::horizon::ReaderHorizon;
 use super::reader::StoreReader;
 use crate::engine::memtable::{Memtable, UNDO_POINTS_MAX};
 use crate::format::edit::{UndoHint, UndoPoint};
@@ -52,6 +53,17 @@ impl StoreReader {
     /// Returns the sequence numbers of the points that jobs must keep now, in ascending order.
     pub(super) fn undo_seqnos(&self) -> Vec<SeqNo> {
         self.current_points(&mut self.undo.lock()).iter().map(|point| point.seqno).collect()
+    }
+
+    /// Returns the readers that would remain if the undo of all range deletes ended.
+    pub(crate) fn horizon_without_undo(&self) -> ReaderHorizon {
+        self.snapshots.horizon(&[], || self.now_ms())
+    }
+
+    /// Returns the milliseconds until the last undo ends, if a delete can be undone.
+    pub(crate) fn undo_left_ms(&self) -> Option<u64> {
+        let newest = *self.current_points(&mut self.undo.lock()).last()?;
+        Some((newest.time_ms + UNDO_MS).saturating_sub(self.files.runtime.now_ms()))
     }
 
     /// Returns the hint for the edit of a compaction, or of the flush of this memtable.

@@ -281,6 +281,12 @@ pub(crate) fn remove_all(vfs: &dyn Vfs, dir: &Path) -> bool {
     has_removed
 }
 
+/// Returns the total size of the retained WALs and ingest SSTables in a store's directory.
+pub(crate) fn total_size(vfs: &dyn Vfs, dir: &Path) -> u64 {
+    let paths = newest_first(vfs, dir, is_retained);
+    paths.iter().filter_map(|path| size_of(vfs, path, /* trims */ false).ok()).sum()
+}
+
 /// Returns how many bytes the retained files may take, given the free disk space.
 fn usable_space(files: &FileManager) -> u64 {
     files.vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR)

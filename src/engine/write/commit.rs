@@ -184,11 +184,11 @@ impl StoreWriter {
         self.make_visible(&write_state, group, time_source);
         drop(group_time);
         self.reader.counters.writes.add(count);
-        if count > 0 && self.full_disk.was_full() {
+        if count > 0 && self.full_disk.is_full() {
             // The group has deletes, which may free space.
             self.notice_full_disk();
-        } else {
-            self.free_space_after_delete(group, has_range_delete);
+        } else if has_range_delete {
+            self.try_spare_space();
         }
 
         // Keep a buffer for the next transaction.
@@ -231,7 +231,7 @@ impl StoreWriter {
         }
         let size = wal_size(group);
         let needs_space = !write_state.wal.has_room_for(size + TIME_MARK_SIZE);
-        if lack_of_space.is_some() || needs_space || self.full_disk.was_full() {
+        if lack_of_space.is_some() || needs_space || self.full_disk.is_full() {
             self.check_space(write_state, group, lack_of_space)?;
         }
         self.make_room(size as usize)
@@ -241,7 +241,7 @@ impl StoreWriter {
     #[inline]
     fn prepare(&self, write_state: &mut WriteState, group: &[&mut Request]) -> Result<()> {
         // Deletes on a full disk need neither step. Each of them would restart a flush that cannot fit.
-        if self.full_disk.was_full()
+        if self.full_disk.is_full()
             && self.background_error.lock().as_ref().is_some_and(is_retryable_with_space)
             && group.iter().all(|request| request.evaluate.is_none() && request.only_deletes())
         {
@@ -493,7 +493,7 @@ impl Committer for StoreWriter {
     }
 
     fn may_refuse_puts(&self) -> bool {
-        self.full_disk.is_tight()
+        !self.full_disk.is_normal()
     }
 
     fn poison(&self, error: &Error) {

@@ -8,44 +8,43 @@
 //! A flush may need the very space that its deletes would free. On a full disk, jobs therefore apply
 //! the deletes in the memtables too, once the WAL has made them durable.
 //!
-//! A handle is in one of three states, which two flags of [`FullDisk`] record:
+//! Only a write that fails for lack of space makes the disk count as full, because that ends the undo of
+//! range deletes. [`DiskState`] has these transitions:
 //!
-//! | State | Flags | Meaning | It ends when |
-//! |---|---|---|---|
-//! | Normal | none | The store has its reserve, if it needs one. | A write lacks space, or the store is opened on a full disk (`notice_full_disk`). |
-//! | Full | `was_full`, `is_tight` | Deletes are accepted, and each put first tries to restore the reserve. | The reserve is back (`restore_reserve`). |
-//! | Tight | `is_tight` | Puts are accepted, but the disk may soon be full again. | The disk is full again, or has plenty of room (`restore_reserve`). |
+//! | From | Event | To |
+//! |---|---|---|
+//! | any | A write lacks space (`notice_full_disk`). | `Full` |
+//! | `Full` | The reserve is back (`restore_reserve`). | `Tight` |
+//! | `Tight` | The disk has plenty of room (`restore_reserve`). | `Normal` |
 //!
-//! Each entry into the state Full, and each delete in it, asks the compaction worker for an *attempt* to
+//! Each entry into the state `Full`, and each delete in it, asks the compaction worker for an *attempt* to
 //! free space. The scheduler's `Freeing` has the stages of that attempt:
 //!
 //! | Stage | It ends when | Next stage |
 //! |---|---|---|
-//! | `NotNeeded` | `begin_freeing` asks for an attempt. | `Due` |
+//! | `NotNeeded` | `free_garbage` asks for an attempt. | `Due` |
 //! | `Due` | The pause since the last attempt is over. | `Running` |
 //! | `Running` | No job frees more space, or a job fails (`end_freeing`). | `Due` if later deletes wait on a disk that is still full, and otherwise `NotNeeded` |
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use super::request::Request;
 use super::writer::{StoreWriter, WriteState};
 use crate::engine::compaction::garbage::Surveyor;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
 use crate::engine::memtable::Memtable;
 use crate::engine::read::horizon::ReaderHorizon;
-use crate::engine::space;
 use crate::engine::tree::retained_wals::is_retryable_with_space;
 use crate::error::Result;
 use crate::format::filename;
 use crate::format::key::Trailer;
 use crate::runtime::Step;
 use crate::types::SeqNo;
-use crate::vfs::{self, Access, Fill, Vfs};
+use crate::vfs::{self, Access, File, Fill, Vfs};
 
 /// A store with fewer bytes than this has no reserve, because it could free little.
 const STORE_SIZE_MIN: u64 = 2 << 20;
@@ -71,17 +70,24 @@ pub(super) const SAMPLE_BLOCKS: u64 = 32;
 /// Opening, closing and deleting each wait at most this long for the workers on a full disk.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The state of a handle whose disk is full, or has been full.
+/// What a handle has found out about the space on its disk.
+#[derive(Clone, Copy)]
+enum DiskState {
+    /// The store has its reserve, if it needs one.
+    Normal,
+    /// Puts are accepted, but the disk may soon be full again.
+    Tight,
+    /// Deletes are accepted, and each put first tries to restore the reserve.
+    Full,
+}
+
+/// The state of a handle's disk, and of its attempts to free space.
 #[derive(Debug, Default)]
 pub(crate) struct FullDisk {
-    /// Whether the disk has been full since the reserve was last restored.
-    was_full: AtomicBool,
-    /// Whether the disk has been full since it last had plenty of room.
-    is_tight: AtomicBool,
-    /// Whether the disk was already full when the store was opened.
+    /// The number of a [`DiskState`].
+    state: AtomicU8,
+    /// Whether the handle has begun in the state `Full`.
     was_full_at_open: AtomicBool,
-    /// Whether a server has last found the disk nearly full.
-    pub(crate) is_nearly_full: AtomicBool,
     /// The deletes up to this sequence number are known to be durable.
     durable_upto: AtomicU64,
     /// Whether a worker could not take the write lock to make more deletes durable.
@@ -94,12 +100,18 @@ pub(crate) struct FullDisk {
 
 impl FullDisk {
     #[inline]
-    pub(super) fn was_full(&self) -> bool {
-        self.was_full.load(Ordering::Relaxed)
+    pub(super) fn is_full(&self) -> bool {
+        self.state.load(Ordering::Relaxed) == DiskState::Full as u8
     }
 
-    pub(super) fn is_tight(&self) -> bool {
-        self.is_tight.load(Ordering::Relaxed)
+    pub(super) fn is_normal(&self) -> bool {
+        self.state.load(Ordering::Relaxed) == DiskState::Normal as u8
+    }
+
+    /// Makes a transition, unless the state is not `from`.
+    fn advance(&self, from: DiskState, to: DiskState) {
+        let order = Ordering::Relaxed;
+        let _ = self.state.compare_exchange(from as u8, to as u8, order, order);
     }
 
     pub(super) fn awaits_sync(&self) -> bool {
@@ -150,16 +162,16 @@ impl StoreWriter {
                 return Err(error);
             }
         }
-        self.full_disk.was_full.store(false, Ordering::Relaxed);
-        if self.full_disk.is_tight() && self.free_space() >= self.plenty_of_space() {
-            self.full_disk.is_tight.store(false, Ordering::Relaxed);
+        self.full_disk.advance(DiskState::Full, DiskState::Tight);
+        if !self.full_disk.is_normal() && self.free_space() >= self.plenty_of_space() {
+            self.full_disk.advance(DiskState::Tight, DiskState::Normal);
         }
         Ok(())
     }
 
     /// Ends the treatment of the disk as full if it has plenty of room again, although no put came.
     pub(super) fn notice_free_space(&self) {
-        if self.full_disk.was_full()
+        if self.full_disk.is_full()
             && (self.plenty_of_space()..u64::MAX).contains(&self.free_space())
             && self.restore_reserve(0).is_ok()
         {
@@ -189,7 +201,7 @@ impl StoreWriter {
         Some(size.next_power_of_two())
     }
 
-    fn allocate_reserve(&self, size: u64) -> Result<()> {
+    fn allocate_reserve(&self, size: u64) -> Result<Arc<dyn File>> {
         let files = &self.reader.files;
         let path = files.path(filename::RESERVE);
         let file = if files.vfs.exists(&path)? {
@@ -197,7 +209,8 @@ impl StoreWriter {
         } else {
             files.vfs.create(&path)?
         };
-        file.allocate(size, Fill::Reserve)
+        file.allocate(size, Fill::Reserve)?;
+        Ok(file)
     }
 
     /// Returns the free bytes on the store's disk, or `u64::MAX` if that is unknown.
@@ -206,19 +219,18 @@ impl StoreWriter {
         files.vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free)
     }
 
-    /// Releases the reserve, and makes the compaction worker free space. Returns whether there was
-    /// a reserve.
+    /// Releases the reserve, ends the undo of range deletes, and makes the compaction worker free space.
+    /// Returns whether there was a reserve.
     pub(crate) fn notice_full_disk(&self) -> bool {
         let had_reserve = release_reserve(&*self.reader.files.vfs, &self.reader.files.dir);
-        self.begin_freeing();
+        self.full_disk.state.store(DiskState::Full as u8, Ordering::Relaxed);
+        self.reader.end_undo();
+        self.free_garbage();
         had_reserve
     }
 
-    /// Makes the compaction worker free all the garbage that it can.
-    pub(crate) fn begin_freeing(&self) {
-        self.full_disk.was_full.store(true, Ordering::Relaxed);
-        self.full_disk.is_tight.store(true, Ordering::Relaxed);
-        self.reader.end_undo();
+    /// Makes the compaction worker free all the garbage that it can. An undo keeps its values.
+    pub(crate) fn free_garbage(&self) {
         // The FIFO strategy never rewrites an SSTable.
         if !self.reader.options.compaction_strategy().is_fifo() {
             self.compactions.state.lock().schedule.request_freeing();
@@ -226,38 +238,36 @@ impl StoreWriter {
         }
     }
 
-    /// Frees space if a committed group has a delete, and a server refuses puts for lack of space. Only
-    /// such a delete shows that the user needs the space more than the undo of an earlier delete.
-    #[inline]
-    pub(super) fn free_space_after_delete(&self, group: &[&mut Request], has_range_delete: bool) {
-        let files = &self.reader.files;
-        let is_needed = if has_range_delete {
-            // The server looks at the disk only now and then.
-            self.warm_up.expects_reads.load(Ordering::Relaxed)
-                && space::is_nearly_full(&*files.vfs, &files.dir)
-        } else {
-            self.full_disk.is_nearly_full.load(Ordering::Relaxed)
-                && group.iter().any(|request| request.deletes_user_key())
-        };
-        if is_needed {
-            self.begin_freeing();
+    /// Finds out whether the disk is full, by making the reserve larger for a moment.
+    ///
+    /// A delete fits into the space that its WAL already has, so it would not notice a full disk, and
+    /// would free nothing.
+    pub(crate) fn try_spare_space(&self) {
+        let Some(reserve_size) = self.reserve_size(0) else { return };
+        let size = reserve_size + SPARE_SPACE;
+        if self.full_disk.is_full() || self.free_space() >= size {
+            return;
+        }
+        match self.allocate_reserve(size) {
+            Ok(reserve) => reserve.trim_unshared(reserve_size),
+            Err(error) if vfs::is_lack_of_space(&error) => {
+                self.notice_full_disk();
+            }
+            Err(_) => {}
         }
     }
 
     /// Frees space before the first write, if the store is opened on a full disk.
     pub(crate) fn free_space_at_open(&self) {
-        let Some(reserve_size) = self.reserve_size(0) else { return };
-        if self.free_space() < reserve_size + SPARE_SPACE {
-            self.full_disk.was_full_at_open.store(true, Ordering::Relaxed);
-            self.notice_full_disk();
-            self.wait_for_freeing();
-        }
+        self.try_spare_space();
+        self.full_disk.was_full_at_open.store(self.full_disk.is_full(), Ordering::Relaxed);
+        self.wait_for_freeing();
     }
 
     /// If the disk was full, waits until the workers have freed what they can, but not beyond
     /// [`WAIT_MAX`]. A series of short-lived processes would otherwise never free anything.
     pub(super) fn wait_for_freeing(&self) {
-        if !self.full_disk.was_full() || self.poison.is_set() {
+        if !self.full_disk.is_full() || self.poison.is_set() {
             return;
         }
         self.notice_full_disk();
@@ -314,7 +324,8 @@ impl StoreWriter {
         let began_us = self.reader.files.runtime.monotonic_us();
         let filter = self.full_disk_filter();
         let memtable = Arc::clone(&self.reader.superversion.load().memtable);
-        if memtable.size_bytes() >= SPARE_SPACE {
+        // The flush would write the values that an undo keeps.
+        if memtable.size_bytes() >= SPARE_SPACE && self.reader.undo_left_ms().is_none() {
             let live_size = memtable.live_size(filter.horizon.now_ms());
             if live_size <= memtable.size_bytes() / 2
                 && live_size + SPARE_SPACE <= self.free_space()
@@ -329,7 +340,7 @@ impl StoreWriter {
         let applied_upto = state.schedule.freeing().applied_upto();
         let has_later_deletes = applied_upto.is_some_and(|applied| applied < durable_upto)
             || self.full_disk.awaits_sync();
-        let must_repeat = has_later_deletes && self.full_disk.was_full();
+        let must_repeat = has_later_deletes && self.full_disk.is_full();
         let spent_us = now_us - began_us + self.full_disk.survey_us.load(Ordering::Relaxed);
         let next_from_us = now_us + FREEING_PAUSE_US + FREEING_TIME_SHARE * spent_us;
         state.schedule.end_freeing(must_repeat, next_from_us);

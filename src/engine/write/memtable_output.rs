@@ -2,12 +2,14 @@
 //!
 //! The numbered rules in the comments are those of `docs/internals/durability.md`.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use super::full_disk::FullDiskFilter;
 use crate::engine::compaction::entry_counts::EntryCounts;
 use crate::engine::compaction::output_splitter::SplitKeys;
 use crate::engine::memtable::Memtable;
+use crate::engine::options::Options;
 use crate::engine::tree::files::FileManager;
 use crate::error::Result;
 use crate::format::key::{self, Trailer};
@@ -16,6 +18,8 @@ use crate::format::table::{Origin, TableMeta};
 use crate::runtime::probe::Probe;
 use crate::table::{Compression, TableWriter, WriterOptions};
 use crate::types::{FileNumber, Level, SeqNo, ValueKind};
+use crate::vfs::Vfs;
+use crate::vfs::sim::SimVfs;
 
 /// Describes the SSTables to write for a memtable.
 pub(crate) struct MemtableOutput<'a> {
@@ -33,7 +37,24 @@ pub(crate) struct MemtableOutput<'a> {
     pub(crate) split_keys: &'a [Vec<u8>],
 }
 
-impl MemtableOutput<'_> {
+impl<'a> MemtableOutput<'a> {
+    /// Describes one SSTable that belongs to no job, and replaces no WAL.
+    pub(crate) fn copy_of(
+        memtable: &'a Arc<Memtable>,
+        readers: &'a [SeqNo],
+        options: &Options,
+    ) -> MemtableOutput<'a> {
+        MemtableOutput {
+            memtable,
+            readers,
+            job: 0,
+            wals: &[],
+            compression: options.block_compression(),
+            filter: None,
+            split_keys: &[],
+        }
+    }
+
     /// Writes the SSTables, gives them their final names, and returns them in key order. Also returns
     /// what happened to the entries that they lack.
     pub(crate) fn write(&self, files: &FileManager) -> Result<(Vec<TableMeta>, EntryCounts)> {
@@ -55,6 +76,15 @@ impl MemtableOutput<'_> {
             return Err(error);
         }
         Ok((output.finished, output.counts))
+    }
+
+    /// Describes the SSTables that [`MemtableOutput::write`] would create. It writes them into memory.
+    pub(crate) fn predict(&self, options: &Options, own: &FileManager) -> Result<Vec<TableMeta>> {
+        let vfs: Arc<dyn Vfs> = Arc::new(SimVfs::volatile());
+        let dir = Path::new("prediction");
+        vfs.create_dir_all(dir)?;
+        let files = FileManager::new(options, &vfs, dir, own.store, own.next_number());
+        Ok(self.write(&files)?.0)
     }
 }
 

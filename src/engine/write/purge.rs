@@ -1,8 +1,10 @@
 //! Erases the history after a full compaction: the retained files, and the old manifests if they
 //! contain a deleted key.
 //!
-//! Invariant: a repair may need the history, so it is erased only once every SSTable has been
-//! rewritten or verified. Only a full disk takes the retained files earlier.
+//! Invariants:
+//! - The undo of range deletes ends only if the compaction is expected to fit on the disk.
+//! - A repair may need the history, so it is erased only once every SSTable has been rewritten or
+//!   verified. Only a full disk takes the retained files earlier.
 //!
 //! A manifest contains the first and last key of every SSTable that it ever listed, and the bounds
 //! of their range tombstones. Manifests without a deleted key stay, since they are the store's
@@ -30,6 +32,12 @@ use crate::vfs::open_if_exists;
 /// The number of past trees (sets of SSTables) to remember when the old manifests are removed.
 /// `rewind` needs them to recognise the backups that were made from those trees.
 const TREES_MAX: usize = 10_000;
+
+/// An erasure waits this many microseconds for the reads that were running at its end.
+#[cfg(feature = "cli")]
+const READERS_WAIT_US: u64 = 2_000_000;
+
+const HISTORY_GONE: &str = "the history is gone, so earlier deletes cannot be undone, but the files may still have deleted data";
 
 /// The history of the store's sets of SSTables, rebuilt by replaying manifest edits.
 #[derive(Default)]
@@ -78,28 +86,98 @@ impl TreeHistory {
     }
 }
 
-/// The state of the store when a full compaction began. Later history is not erased.
-struct CompactionStart {
+/// The state of the store when the compaction of an erasure began. Later history is not erased.
+pub(crate) struct ErasureStart {
     /// The last sequence number in the SSTables.
     flushed: SeqNo,
     /// The SSTables from this number on are written later.
     first_new_file: FileNumber,
     retained: Vec<PathBuf>,
+    /// Whether a snapshot was older than the last write before the erasure.
+    #[cfg_attr(
+        not(feature = "cli"),
+        expect(dead_code, reason = "only the programs check an erasure")
+    )]
+    has_old_snapshot: bool,
 }
 
 impl StoreWriter {
     /// Compacts the whole store, and then erases the history, which still has the deleted data.
-    pub(crate) fn compact_and_purge(&self) -> Result<()> {
+    pub(crate) fn erase_history(&self) -> Result<ErasureStart> {
+        if !self.full_disk.is_full() {
+            self.reader.check_room_for_erasure()?;
+        }
         self.reader.end_undo();
+        self.compact_and_purge().map_err(|error| error.with_note(HISTORY_GONE))
+    }
+
+    /// Says why the store's directory still has erased data, if it has any.
+    #[cfg(feature = "cli")]
+    pub(crate) fn find_unerased_data(&self, start: &ErasureStart) -> Result<Option<String>> {
+        let is_fifo = self.reader.options.compaction_strategy().is_fifo();
+        if (is_fifo || start.has_old_snapshot) && self.may_have_garbage_upto(start.flushed)? {
+            let why = if is_fifo {
+                "the strategy Fifo never rewrites an SSTable"
+            } else {
+                "a client's snapshot still needs the old values"
+            };
+            return Ok(Some(why.to_owned()));
+        }
+
+        // A replaced SSTable stays until its last reader has finished.
+        let files = &self.reader.files;
+        let end = files.next_number();
+        let is_old = |name: &String| {
+            let number = filename::parse(name).number();
+            number.is_some_and(|it| it < end && *name == filename::table_obsolete(it))
+                || start.retained.contains(&files.path(name))
+        };
+        let deadline_us = files.runtime.monotonic_us() + READERS_WAIT_US;
+        loop {
+            self.reader.tables.collect_garbage();
+            let Some(name) = files.vfs.list(&files.dir)?.into_iter().find(is_old) else {
+                return Ok(None);
+            };
+            if files.runtime.monotonic_us() > deadline_us {
+                let why =
+                    "a slow reader, such as a new consumer of the change feed, may have it open";
+                return Ok(Some(format!("{name} is left; {why}")));
+            }
+            files.runtime.sleep_us(READERS_WAIT_US / 200);
+        }
+    }
+
+    /// Whether the SSTables with entries up to `upto` have a tombstone, or may have two versions of a key.
+    #[cfg(feature = "cli")]
+    fn may_have_garbage_upto(&self, upto: SeqNo) -> Result<bool> {
+        let superversion = self.reader.superversion.load_full();
+        let mut files: Vec<_> = superversion.version.tables().collect();
+        files.retain(|file| file.meta.min_seqno <= upto);
+        files.sort_by_key(|file| &file.meta.smallest.user);
+        for file in &files {
+            let meta = &file.meta;
+            if meta.tombstones > 0 || file.properties()?.distinct_keys < meta.entries {
+                return Ok(true);
+            }
+        }
+        Ok(files.array_windows().any(|[one, next]| one.meta.overlaps(&next.meta)))
+    }
+
+    fn compact_and_purge(&self) -> Result<ErasureStart> {
+        let last_write = self.reader.visible_seqno();
         self.flush()?;
 
         let files = &self.reader.files;
-        if self.full_disk.was_full() {
+        if self.full_disk.is_full() {
             self.retained_wals.remove_all(files);
         }
         let flushed = self.manifest.lock().state().last_seqno;
-        let retained = self.retained_wals.list(files);
-        let start = CompactionStart { flushed, first_new_file: files.next_number(), retained };
+        let start = ErasureStart {
+            flushed,
+            first_new_file: files.next_number(),
+            retained: self.retained_wals.list(files),
+            has_old_snapshot: self.reader.kept_seqnos().first().is_some_and(|it| *it < last_write),
+        };
 
         // A job that runs out of space removes the retained files by itself, and tries again.
         let mut result = self.compact_tables(None, None, /* keeps_history */ false);
@@ -113,16 +191,16 @@ impl StoreWriter {
         }
 
         if let Err(Error::Corruption(corruption)) = &mut result
-            && !self.full_disk.is_tight()
+            && self.full_disk.is_normal()
             && start.retained.first().is_none_or(|path| files.vfs.exists(path).unwrap_or(false))
         {
             corruption.detail += "; the history was kept, because a repair may need it";
         }
-        result
+        result.map(|()| start)
     }
 
     /// Erases the history from before `start`, unless an SSTable is corrupt.
-    fn purge(&self, start: &CompactionStart) -> Result<()> {
+    fn purge(&self, start: &ErasureStart) -> Result<()> {
         let has_deleted_key = self.manifests_have_deleted_key()?;
         if has_deleted_key || !start.retained.is_empty() {
             self.verify_tables_before(start.first_new_file)?;

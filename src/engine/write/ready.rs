@@ -40,7 +40,7 @@ impl StoreWriter {
     }
 
     fn try_lock(&self, size: usize) -> Option<ReadyWriter<'_>> {
-        if self.throttle.is_slowing() || self.full_disk.was_full() {
+        if self.throttle.is_slowing() || self.full_disk.is_full() {
             return None;
         }
         let write_state = self.write_state.try_lock()?;

@@ -8,7 +8,6 @@ use crate::engine::read::clock::ReadPoint;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::Result;
 use crate::format::batch::{KEYSPACE_NAME_PREFIX, WriteBatch};
-use crate::format::keyspace::Keyspace;
 use crate::types::SeqNo;
 
 /// How durable a write is when it returns.
@@ -75,11 +74,6 @@ impl Request {
         self.batch
             .ops()
             .all(|op| op.kind().is_tombstone() || op.key().starts_with(KEYSPACE_NAME_PREFIX))
-    }
-
-    pub(super) fn deletes_user_key(&self) -> bool {
-        let is_users = |key| Keyspace::split(key).0 != Keyspace::SYSTEM;
-        self.batch.ops().any(|op| op.kind().is_tombstone() && is_users(op.key()))
     }
 }
 

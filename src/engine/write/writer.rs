@@ -369,7 +369,7 @@ impl StoreWriter {
                     }
 
                     // A job's output may take the reserve's space, until that job fails.
-                    let was_full = self.full_disk.was_full();
+                    let was_full = self.full_disk.is_full();
                     if is_retryable_with_space(&error) && may_use_reserve() {
                         held_jobs = self.full_disk.hold_jobs();
                     }

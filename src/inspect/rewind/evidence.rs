@@ -69,7 +69,14 @@ impl OwnHistory {
         let tables = TableSet::of(view)?;
         let wal_history = WalHistory::of(vfs, view)?;
         let trees = TreeHistory::read(&ManifestHistory::of_store(vfs, &view.dir)?, tables.edits)?;
-        let wals = TrustedWals::read(vfs, view, &wal_history, &trees, &KeyInterval::default())?;
+        let wals = TrustedWals::read(
+            vfs,
+            view,
+            &wal_history,
+            &trees,
+            &KeyInterval::default(),
+            SeqNo::MAX,
+        )?;
         Ok(OwnHistory { tables, trees, wals, timeline: wal_history.timeline })
     }
 

@@ -37,6 +37,23 @@ impl KeyMarks {
         step.map_or(SeqNo::ZERO, |(_, seqno)| *seqno)
     }
 
+    /// Returns the first key from `key` on that has a mark.
+    pub(super) fn next_marked<'a>(&'a self, key: &'a [u8]) -> Option<&'a [u8]> {
+        if self.at(key) > SeqNo::ZERO {
+            return Some(key);
+        }
+        let (start, _) = self.steps.range::<[u8], _>((Excluded(key), Unbounded)).next()?;
+        Some(start)
+    }
+
+    /// Raises each key's sequence number to at least its mark in `other`.
+    pub(super) fn raise_all(&mut self, other: &KeyMarks) {
+        let ends = other.starts().skip(1).chain([&[][..]]);
+        for ((from, seqno), to) in other.steps.iter().zip(ends) {
+            self.raise(from, to, *seqno);
+        }
+    }
+
     /// The keys at which the sequence number changes.
     pub(super) fn starts(&self) -> impl Iterator<Item = &[u8]> {
         self.steps.keys().map(Vec::as_slice)

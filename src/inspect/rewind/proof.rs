@@ -184,6 +184,15 @@ impl RewindContext {
         of_sets.chain([&self.deleted])
     }
 
+    /// Marks the keys that may have changed since the target time without a put or a delete in a WAL.
+    pub(super) fn changed_ranges(&self, store: &TableSet, wals: &TrustedWals) -> KeyMarks {
+        let tombstones = store.tombstones().chain(&wals.tombstones);
+        let mut marks = KeyMarks::of(tombstones.filter(|it| it.seqno > self.at), SeqNo::MAX);
+        marks.raise_all(&self.sets[0].gaps.unlogged_later);
+        marks.raise_all(&self.sets[0].gaps.discarded);
+        marks
+    }
+
     /// Returns the key's state at the target time, if it can be proven.
     pub(super) fn proven<'v>(
         &self,

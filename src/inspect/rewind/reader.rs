@@ -1,5 +1,6 @@
 //! Merges several sets of SSTables and the WALs, and returns the versions of one key at a time.
 
+use super::marks::KeyMarks;
 use super::wals::LoggedRun;
 use crate::KeyInterval;
 use crate::error::{Error, Result};
@@ -87,6 +88,7 @@ impl<'a> KeyReader<'a> {
         let zone = |it: &SeenVersion| (it.set, it.seqno > early, it.seqno > late);
         for source in 0..self.sources.len() {
             while self.sources[source].key == self.key
+                && self.sources[source].head.is_some()
                 && let Some(version) = self.advance(source)?
             {
                 let last_but_one = self.versions.iter().nth_back(1);
@@ -97,6 +99,34 @@ impl<'a> KeyReader<'a> {
             }
         }
         Ok(true)
+    }
+
+    /// Skips the keys before the next one that `changed` marks, or that the WALs have after the target time.
+    pub(super) fn skip_unchanged(&mut self, changed: &KeyMarks) -> Result<()> {
+        let wals = self.sources.len() - 1;
+        while let Source { key, head: Some(newest), .. } = &self.sources[wals]
+            && newest.seqno <= self.early
+            && changed.at(key) == SeqNo::ZERO
+        {
+            self.advance(wals)?;
+        }
+
+        for source in 0..wals {
+            while let Source { key, head: Some(_), .. } = &self.sources[source] {
+                let in_wals = &self.sources[wals];
+                let logged = in_wals.head.as_ref().map(|_| &in_wals.key[..]);
+                match changed.next_marked(key).into_iter().chain(logged).min() {
+                    None => self.sources[source].head = None,
+                    Some(next) if next <= &key[..] => break,
+                    Some(next) => {
+                        let next = next.to_vec();
+                        self.sources[source].versions.skip_to(&next)?;
+                        self.advance(source)?;
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn take_findings(&mut self, set: usize) -> Vec<Finding> {

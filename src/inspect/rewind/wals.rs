@@ -53,19 +53,21 @@ pub(super) struct LoggedRun {
 }
 
 impl TrustedWals {
+    /// Reads the operations up to `end`.
     pub(super) fn read(
         vfs: &dyn Vfs,
         view: &StoreView,
         wal_history: &WalHistory,
         tree_history: &TreeHistory,
         range: &KeyInterval,
+        end: SeqNo,
     ) -> Result<TrustedWals> {
         let last = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
         let mut wals = TrustedWals { last, ..TrustedWals::default() };
         wals.corruption
             .extend(view.findings.iter().filter(|it| it.code == Code::WalMissing).cloned());
         for PastWal { wal, seqnos, .. } in &wal_history.wals {
-            let upto = seqnos.as_ref().map_or(SeqNo::ZERO, |seqnos| *seqnos.end());
+            let upto = seqnos.as_ref().map_or(SeqNo::ZERO, |seqnos| end.min(*seqnos.end()));
             if !wal.is_live && wal.number > tree_history.wals_forgotten {
                 wals.add(wal, upto.min(last), range)?;
             } else if wal.is_live && !wals.add(wal, upto, range)? {

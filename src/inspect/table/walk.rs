@@ -243,6 +243,22 @@ impl TableWalk {
         Ok(more)
     }
 
+    /// Like [`TableWalk::seek`], but only moves forward from the current entry, and reads no block twice.
+    pub(in crate::inspect) fn skip_to(
+        &mut self,
+        user: &[u8],
+        findings: &mut Vec<Finding>,
+    ) -> Result<bool> {
+        if self.key() < user && self.index.find(user, Trailer::FIRST) >= self.next {
+            return self.seek(user, findings);
+        }
+        let mut more = true;
+        while more && self.key() < user {
+            more = self.advance(findings)?;
+        }
+        Ok(more)
+    }
+
     pub(in crate::inspect) fn advance(&mut self, findings: &mut Vec<Finding>) -> Result<bool> {
         self.entry += 1;
         while self.block.as_ref().is_none_or(|block| self.entry >= block.count()) {

@@ -120,6 +120,8 @@ pub struct VersionDetail<'a> {
     pub columns: &'a [(Vec<u8>, Vec<u8>)],
     /// The blob file that holds the value, and the value's offset in that file.
     pub blob: Option<(&'a Path, u64)>,
+    /// Whether the version is in a retained WAL, and a corrupt SSTable may have it too.
+    pub is_in_corrupt_range: bool,
 }
 
 /// The location of a version.

@@ -91,6 +91,23 @@ impl SortedRun {
         if more { Ok(()) } else { self.open(search) }
     }
 
+    /// Moves forward to the first key from `key` on, which must be the start of the search's range.
+    pub(super) fn skip_to(&mut self, key: &[u8], search: &mut VersionSearch) -> Result<()> {
+        let Some(walk) = &mut self.walk else { return Ok(()) };
+        let mut found = Vec::new();
+        let more = walk.skip_to(key, &mut found)? && !search.range.is_passed(walk.key());
+        search.add_findings(found, walk.table.is_live);
+        if more {
+            return Ok(());
+        }
+
+        let is_passed = |table: &mut StoreTable| {
+            table.meta.as_ref().is_some_and(|meta| &meta.largest.user[..] < key)
+        };
+        while self.tables.pop_front_if(is_passed).is_some() {}
+        self.open(search)
+    }
+
     /// Closes the current SSTable, and adds its byte counts to `search`.
     fn close(&mut self, search: &mut VersionSearch) {
         if let Some(walk) = self.walk.take() {

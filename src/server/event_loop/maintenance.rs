@@ -141,10 +141,11 @@ impl EventLoop {
             tracing::info!("writes are accepted again");
         }
 
-        let is_full = self.state.is_disk_full.load(Ordering::Acquire);
-        if self.is_dirty && is_full {
-            // Deletes free disk space only after they are flushed to an SSTable.
-            self.state.wants_flush.store(true, Ordering::Release);
+        if self.state.is_disk_full.load(Ordering::Acquire) {
+            self.state.db.free_garbage(/* has_written */ self.is_dirty);
+            if self.state.history_note.claim(&self.state) {
+                self.workers.submit(BlockingTask::MeasureHistory);
+            }
         }
         self.reserve_memory();
 

@@ -48,9 +48,6 @@ pub(crate) enum BlockReason {
 /// take less memory than their replies would.
 const OUTPUT_SIZE_MAX: usize = 1 << 20;
 
-/// The error for a command that may grow the store while the disk is nearly full.
-const DISK_FULL: &str = "MISCONF the disk is nearly full; only reads and deletes are allowed";
-
 /// The target size of one commit, in bytes. A commit may be slightly larger.
 const COMMIT_SIZE: usize = 4 << 20;
 
@@ -405,7 +402,7 @@ pub(crate) fn check_allowed(
     }
     // A follower forwards the command, so only the leader's disk counts.
     if command.is(GROWS) && server.is_disk_full.load(Ordering::Acquire) && server.is_leader() {
-        return over_limit(DISK_FULL);
+        return over_limit(server.history_note.refusal());
     }
 
     // Reject logins inside `MULTI`, because hashing a password is slow and a transaction blocks all

@@ -32,6 +32,8 @@ pub(crate) enum BlockingTask {
     Save,
     /// Flush the memtable, so that the deletes in it can free disk space.
     Flush,
+    /// Measure the history, for the clients of a nearly full disk.
+    MeasureHistory,
 }
 
 /// An event that another thread sends to the event loop.
@@ -179,7 +181,8 @@ impl WorkerPool {
             BlockingTask::Client(_, _, BlockReason::Login) => &self.queues[2],
             BlockingTask::Client(_, _, BlockReason::Slow)
             | BlockingTask::Save
-            | BlockingTask::Flush => &self.queues[1],
+            | BlockingTask::Flush
+            | BlockingTask::MeasureHistory => &self.queues[1],
             BlockingTask::Client(..) | BlockingTask::Sync => &self.queues[0],
         };
         queue.state.lock().tasks.push_back(task);
@@ -218,6 +221,10 @@ fn run(task: BlockingTask, server: &ServerState) -> LoopEvent {
                 let error = error.into_text().unwrap_or_default();
                 tracing::error!(%error, "BGSAVE failed");
             }
+            LoopEvent::Done
+        }
+        BlockingTask::MeasureHistory => {
+            server.history_note.measure(server);
             LoopEvent::Done
         }
         BlockingTask::Flush => {

@@ -199,6 +199,7 @@ pub(crate) fn reopen(mut shared: Arc<ServerState>, options: &Options) -> Result<
         }
     };
     db.begin_serving();
+    super::disk_space::keep_threshold_free(&db);
 
     let databases = old.databases.read().replaced_by(&Databases::load(&db)?);
     // The writes with an unknown outcome may have been applied, so assume that every watched key

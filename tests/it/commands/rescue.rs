@@ -4,6 +4,7 @@ pub(crate) mod accidents;
 mod check;
 mod checkpoint;
 mod coverage;
+mod erasure;
 mod failed_commands;
 mod lost_writes;
 mod privacy;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use beachdb::inspect::inventory::StoreView;
-use beachdb::inspect::rewind::{RewindItem, RewindQuery, RewindTotals, rewind};
+use beachdb::inspect::rewind::{PinnedStore, RewindItem, RewindQuery, RewindTotals, rewind};
 use beachdb::inspect::wal_history::WalHistory;
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
@@ -214,7 +214,16 @@ impl ModelledStore {
     }
 
     fn rewind(&self, range: KeyInterval, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> RewindOutput {
-        self.run(&RewindQuery { range, upto, delete_end: None, now_ms: self.db().now_ms() }, copies)
+        self.run(
+            &RewindQuery {
+                range,
+                upto,
+                delete_end: None,
+                now_ms: self.db().now_ms(),
+                checkpoint: None,
+            },
+            copies,
+        )
     }
 
     fn run(&self, query: &RewindQuery, copies: &[PathBuf]) -> RewindOutput {
@@ -279,6 +288,43 @@ impl ModelledStore {
         counts
     }
 
+    /// Writes a checkpoint of the state at `at`, and compares it with that state. Returns the number of keys
+    /// that have changed since, and that the copy has right.
+    fn check_past_copy(&self, at: SeqNo, target: &Path, copies: &[PathBuf]) -> usize {
+        let take = |dir: &PathBuf| StoreView::take(&self.vfs, dir).expect("a view");
+        let copies: Vec<_> = copies.iter().map(take).collect();
+        let store = PinnedStore::open(&self.options, &self.dir).expect("a store");
+        let mut unknown = Vec::new();
+        let made = store.checkpoint_at::<Error>(target, (at, at), &copies, &mut |item| {
+            match item {
+                RewindItem::UnknownKey(key, ..) => unknown.push(KeyInterval::key(key)),
+                RewindItem::UnknownRange(from, to, _) => {
+                    let to = (!to.is_empty()).then(|| to.to_vec());
+                    unknown.push(KeyInterval { from: Some(from.to_vec()), to });
+                }
+                _ => {}
+            }
+            Ok(())
+        });
+        let (_, totals) = made.expect("a checkpoint");
+        assert!(totals.seq == at || self.lookalikes.contains(&at), "{totals:?}");
+
+        let copy = self.options.clone().open_read_only(target).expect("a copy");
+        let (_, then) = self.states.range(..=totals.seq).next_back().expect("a state");
+        let (_, now) = self.last();
+        let mut count = 0;
+        for key in (0..KEYS + 2).map(key) {
+            let found = copy.get(&key).expect("a read").map(|it| (it.to_vec(), it.attributes()));
+            let expected = then.get(&key).filter(|it| !it.1.is_expired(copy.now_ms()));
+            let is_listed = unknown.iter().any(|it| it.contains(&key));
+            let is_right = found.as_ref() == expected;
+            let name = key.escape_ascii();
+            assert!(is_right || (found.is_none() && is_listed), "{name} at {at}: {found:?}");
+            count += usize::from(is_right && !is_listed && then.get(&key) != now.get(&key));
+        }
+        count
+    }
+
     fn names(&self, end: &str) -> Vec<PathBuf> {
         let names = self.vfs.list(&self.dir).expect("names").into_iter();
         names.filter(|name| name.ends_with(end)).map(|name| Path::join(&self.dir, name)).collect()
@@ -331,6 +377,34 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
     assert!(percent[0][1] > percent[0][0], "{percent:?}");
 }
 
+/// The copies of the past join the checkpoints, so none of them may pass for a true state of the store.
+#[test]
+fn a_checkpoint_of_the_past_has_that_state_or_lists_the_keys_that_it_lacks() {
+    let mut restored_count = 0;
+    for seed in chosen_seeds("BEACH_PAST", 0..by_tier(3, 90)) {
+        println!("seed {seed}");
+        let old_logs_size = [0, 10 << 10, 1 << 20][seed as usize % 3];
+        let mut store = ModelledStore::new(seed, STRATEGIES[seed as usize / 3 % 3], old_logs_size);
+        let mut past_copies = Vec::new();
+        for round in 0..12 {
+            for _ in 0..25 {
+                store.step(&mut false);
+            }
+            store.db().sync().expect("sync");
+
+            let earlier = store.states.keys().rev().take([10, 40, 400][round % 3]);
+            let earlier: Vec<SeqNo> = earlier.copied().collect();
+            let at = earlier[store.rng.below(earlier.len() as u64) as usize];
+            let copies = [&store.copies[..], &past_copies].concat();
+            let copies = if round % 2 == 0 { &[][..] } else { &copies };
+            let target = PathBuf::from(format!("past{round}"));
+            restored_count += store.check_past_copy(at, &target, copies);
+            past_copies.push(target);
+        }
+    }
+    assert!(restored_count >= 50, "{restored_count}");
+}
+
 /// Further writes, flushes and compactions follow each range delete. Its undo restores exactly the
 /// deleted keys that have got no version of their own since. A later range delete gives them none.
 #[test]
@@ -372,7 +446,13 @@ fn undoing_a_delete_leaves_later_writes_alone() {
         store.db().sync().expect("sync");
         let now_ms = store.db().now_ms();
         expected.retain(|_, (_, attributes)| !attributes.is_expired(now_ms));
-        let query = RewindQuery { range: all_keys(), upto: (before, before), delete_end, now_ms };
+        let query = RewindQuery {
+            range: all_keys(),
+            upto: (before, before),
+            delete_end,
+            now_ms,
+            checkpoint: None,
+        };
         let output = store.run(&query, &[]);
         restored_count += expected.len();
         let expected = expected.into_iter().map(|(key, value)| (key, Some(value))).collect();

@@ -124,6 +124,11 @@ impl RepairView for TextView<'_> {
         }
         if let Some(new) = copy {
             hint_nameless_keyspaces(new, out);
+            out.hint(format_args!(
+                "the history of earlier writes stays in {dir}, so keep that directory; to undo one of them in the copy, run:"
+            ));
+            let rewind = ShellCommand::beach(&plan.dir).words("rewind KEY --to-seq N");
+            out.hint(format_args!("  {rewind} | {}", ShellCommand::beach(new).words("apply")));
         }
         Ok(())
     }
@@ -154,6 +159,12 @@ impl<'a> TextView<'a> {
         };
         print("corrupt", format!("{} in {files}", plural(corrupt().count() as u64, "place")))?;
         print("data", losses_text(plan))?;
+        if !plan.losses.is_empty() && self.options.with.is_empty() {
+            print(
+                "backups",
+                "a backup or a checkpoint could reduce the losses; add --with DIR".to_owned(),
+            )?;
+        }
         if plan.may_revive_unlisted_keys() {
             print("warning", MAY_REAPPEAR.to_owned())?;
         }

@@ -26,7 +26,7 @@ pub(super) fn runs_rule(runs: usize) -> Rule {
 }
 
 /// Estimates the size of these SSTables at the compression ratio of the bottom level.
-pub(super) fn compressed_size<'a>(
+pub(crate) fn compressed_size<'a>(
     shape: &TreeShape<'a>,
     tables: impl Iterator<Item = &'a TableMeta>,
 ) -> u64 {

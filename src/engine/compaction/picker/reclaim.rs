@@ -113,6 +113,11 @@ impl TableSample {
         (self.size as f64 * self.kept() / self.total()).ceil() as u64
     }
 
+    /// Returns the share of the SSTable that a rewrite keeps once the memtables have been flushed.
+    pub(crate) fn share_kept_after_flush(&self) -> f64 {
+        (self.needed_tombstones + self.live) / self.total()
+    }
+
     /// Whether a rewrite is so cheap that the rest of the store does not matter.
     pub(crate) fn is_dense(&self, has_many_deletes: bool) -> bool {
         self.is_dense_with(0.0, has_many_deletes)

@@ -71,15 +71,15 @@ fn the_work_has_an_order_of_priorities() {
     check(&[
         ("a pause stops everything", &[Paused, DiskWasFull, Manual, Runs(4)], &["postpone"]),
         ("a full disk comes first", &[DiskWasFull, Manual, Planned, Runs(4)], &["check"]),
-        ("a manual compaction is next", &[Manual, Planned, Runs(4)], &["merge: manual"]),
+        ("a manual compaction is next", &[Manual, Planned, Runs(4)], &["serve: manual"]),
         ("the plan precedes a merge", &[Planned, Runs(4)], &["merge: deleted", "merge: runs in L0"]),
         ("a merge precedes a join", &[Runs(4), SmallTables], &["merge: runs in L0"]),
         ("a join precedes a check", &[SmallTables, CheckIsDue], &["merge: small tables"]),
         ("a check precedes recompression", &[CheckIsDue, WrongCompression], &["check", "merge: recompression"]),
         ("an idle store sleeps until its check", &[], &["rest 30 s"]),
         ("a failed job delays all jobs", &[Failed, Manual, Runs(4)], &["postpone 5 s"]),
-        ("a manual compaction ends when nothing is left", &[Manual], &["end manual"]),
-        ("FIFO never rewrites", &[Fifo, Manual, Runs(4)], &["end manual"]),
+        ("a manual compaction ends when nothing is left", &[Manual], &["end request"]),
+        ("FIFO never rewrites", &[Fifo, Manual, Runs(4)], &["end request"]),
         ("FIFO never recompresses or joins", &[Fifo, WrongCompression, SmallTables], &["rest 30 s"]),
         ("SSTables that expire soon are not joined", &[SmallTables, SmallTablesExpire], &["rest 30 s"]),
     ]);
@@ -105,10 +105,10 @@ fn garbage_is_checked_when_it_may_have_grown() {
 fn a_caller_waits_only_for_the_work_of_its_own_writes() {
     check(&[
         ("its merge runs", &[Waiter(200), Runs(4)], &["merge: runs in L0"]),
-        ("later writes are left out", &[Waiter(100), Runs(4)], &["end wait"]),
-        ("so is their garbage", &[Waiter(0), Planned], &["end wait"]),
-        ("a check that is due runs", &[Waiter(200), CheckIsDue], &["check", "end wait"]),
-        ("growth and expiry add no check", &[Waiter(200), Doubled, ExpiresIn(0)], &["end wait"]),
+        ("later writes are left out", &[Waiter(100), Runs(4)], &["end request"]),
+        ("so is their garbage", &[Waiter(0), Planned], &["end request"]),
+        ("a check that is due runs", &[Waiter(200), CheckIsDue], &["check", "end request"]),
+        ("growth and expiry add no check", &[Waiter(200), Doubled, ExpiresIn(0)], &["end request"]),
         ("recompression runs", &[Waiter(200), WrongCompression], &["merge: recompression"]),
     ]);
 }
@@ -118,15 +118,15 @@ fn a_caller_waits_only_for_the_work_of_its_own_writes() {
 fn without_automatic_compactions_only_requested_jobs_run() {
     check(&[
         ("no upkeep runs", &[AutoCompactOff, Runs(4), Planned, SmallTables, CheckIsDue, WrongCompression], &["rest"]),
-        ("a caller does not wait", &[AutoCompactOff, Waiter(200), Runs(4)], &["end wait"]),
-        ("a manual compaction runs", &[AutoCompactOff, Manual, Runs(4)], &["merge: manual"]),
+        ("a caller does not wait", &[AutoCompactOff, Waiter(200), Runs(4)], &["end request"]),
+        ("a manual compaction runs", &[AutoCompactOff, Manual, Runs(4)], &["serve: manual"]),
         ("a full disk is freed", &[AutoCompactOff, DiskWasFull], &["check"]),
-        ("a step is the next job", &[AutoCompactOff, Step, Runs(4), SmallTables], &["answer: runs in L0"]),
-        ("a step may need a check", &[AutoCompactOff, Step, CheckIsDue], &["check", "no job"]),
-        ("a step may reclaim", &[AutoCompactOff, Step, Planned], &["answer: deleted"]),
-        ("a level merges although it is not due", &[MergeDown(0), Runs(1)], &["answer: manual"]),
-        ("an empty level has no job", &[MergeDown(3), Runs(1)], &["no job"]),
-        ("FIFO merges no level", &[Fifo, MergeDown(0), Runs(1)], &["no job"]),
+        ("a step is the next job", &[AutoCompactOff, Step, Runs(4), SmallTables], &["serve: runs in L0"]),
+        ("a step may need a check", &[AutoCompactOff, Step, CheckIsDue], &["check", "end request"]),
+        ("a step may reclaim", &[AutoCompactOff, Step, Planned], &["serve: deleted"]),
+        ("a level merges although it is not due", &[MergeDown(0), Runs(1)], &["serve: manual"]),
+        ("an empty level has no job", &[MergeDown(3), Runs(1)], &["end request"]),
+        ("FIFO merges no level", &[Fifo, MergeDown(0), Runs(1)], &["end request"]),
     ]);
 }
 
@@ -135,16 +135,16 @@ fn without_automatic_compactions_only_requested_jobs_run() {
 fn a_closing_handle_does_a_limited_amount_of_work() {
     check(&[
         ("nothing runs until close waits", &[Closing, Runs(4), Planned, CheckIsDue], &["rest"]),
-        ("except a manual compaction", &[Closing, Manual, Runs(4)], &["merge: manual"]),
-        ("one merge runs", &[Closing, Waiter(200), Runs(4)], &["merge: runs in L0", "end wait"]),
+        ("except a manual compaction", &[Closing, Manual, Runs(4)], &["serve: manual"]),
+        ("one merge runs", &[Closing, Waiter(200), Runs(4)], &["merge: runs in L0", "end request"]),
         ("more run above eight runs", &[Closing, Waiter(200), Runs(8)], &["merge: runs in L0", "merge: runs in L0"]),
         ("all run after a load", &[Closing, Settles, Waiter(200), Runs(4)], &["merge: runs in L0", "merge: runs in L0"]),
-        ("a merge must fit on the disk", &[Closing, Waiter(200), Runs(8), FreeSpace(1)], &["end wait"]),
-        ("a join too", &[Closing, Waiter(200), SmallTables, FreeSpace(1)], &["end wait"]),
+        ("a merge must fit on the disk", &[Closing, Waiter(200), Runs(8), FreeSpace(1)], &["end request"]),
+        ("a join too", &[Closing, Waiter(200), SmallTables, FreeSpace(1)], &["end request"]),
         ("a rewrite need not", &[Closing, Waiter(200), Planned, FreeSpace(1)], &["merge: deleted"]),
         ("a join runs within the budget", &[Closing, Waiter(200), SmallTables], &["merge: small tables"]),
-        ("the budget ends both", &[Closing, BudgetUsed, Waiter(200), Planned, SmallTables], &["end wait"]),
-        ("recompression never runs", &[Closing, Waiter(200), WrongCompression], &["end wait"]),
+        ("the budget ends both", &[Closing, BudgetUsed, Waiter(200), Planned, SmallTables], &["end request"]),
+        ("recompression never runs", &[Closing, Waiter(200), WrongCompression], &["end request"]),
     ]);
 }
 
@@ -190,10 +190,8 @@ fn describe(decision: &Decision) -> String {
         Decision::Run(Pick::CheckGarbage | Pick::SurveyFullDisk) => "check".to_owned(),
         Decision::Run(other) => format!("{other:?}"),
         Decision::EndFreeing => "end freeing".to_owned(),
-        Decision::Answer(Some(job)) => format!("answer: {}", job.cause),
-        Decision::Answer(None) => "no job".to_owned(),
-        Decision::EndManual => "end manual".to_owned(),
-        Decision::EndWait => "end wait".to_owned(),
+        Decision::Serve(job) => format!("serve: {}", job.cause),
+        Decision::EndRequest => "end request".to_owned(),
         Decision::Postpone(us) => format!("postpone{}", length(us)),
         Decision::Rest(us) => format!("rest{}", length(us)),
     }
@@ -359,10 +357,10 @@ impl Store {
             },
             reclaims_space: true,
             auto_compacts: !self.is_auto_compact_off,
-            wanted: self.wanted.as_ref(),
             is_paused: self.is_paused,
-            manual: self.has_manual.then_some(manual),
-            awaited_upto: self.awaited_upto,
+            request: (self.has_manual.then_some(Requested::Range(manual)))
+                .or(self.wanted.as_ref().map(Requested::Job))
+                .or(self.awaited_upto.map(Requested::DueJobs)),
             deletes_upto: must_free.then_some(SeqNo(200)),
             opened_at: SeqNo(100),
             free_space: self.free_space,

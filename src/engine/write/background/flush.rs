@@ -75,7 +75,7 @@ impl StoreWriter {
         self.poison_on_panic(|| match self.flush_one(&oldest) {
             Ok(()) => {
                 self.failed_flushes.store(0, Ordering::Relaxed);
-                if self.full_disk.was_full() {
+                if self.full_disk.is_full() {
                     self.clear_space_error();
                 }
                 Step::Worked
@@ -145,7 +145,7 @@ impl StoreWriter {
 
         self.reader.save_undo_points(&immutable.memtable);
         let is_short_of_space =
-            self.full_disk.was_full() || self.failed_flushes.load(Ordering::Relaxed) > 0;
+            self.full_disk.is_full() || self.failed_flushes.load(Ordering::Relaxed) > 0;
         let filter = is_short_of_space.then(|| self.full_disk_filter());
         FlushPlan { job, started_us, filter, series: self.plan_series(immutable) }
     }

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use super::compaction::job_range;
-use crate::engine::compaction::Job;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
 use crate::engine::compaction::picker::Pick;
-use crate::engine::compaction::scheduler::{self, Decision, Observed};
-use crate::engine::compaction::state::{CompactionState, JobRequest};
+use crate::engine::compaction::scheduler::{self, Decision, Observed, Requested};
+use crate::engine::compaction::state::{CompactionRequest, CompactionState, RequestedWork};
 use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
 use crate::runtime::Step;
@@ -16,8 +15,6 @@ use crate::types::SeqNo;
 /// The part of a decision that the worker carries out without the lock.
 pub(super) enum NextWork {
     Run(Work),
-    /// This job of this version answers a caller's request.
-    Answer(Arc<JobRequest>, Job, Arc<Version>),
     /// The worker has freed what it could in the SSTables of a full disk.
     EndFreeing,
     /// No job is due, and the worker returns this step.
@@ -30,6 +27,8 @@ pub(super) struct Work {
     pub(super) version: Arc<Version>,
     /// This is set if the work frees space on a full disk.
     pub(super) unflushed: Option<UnflushedDeletes>,
+    /// This is set if a caller has asked for the job.
+    pub(super) request: Option<Arc<CompactionRequest>>,
 }
 
 impl StoreWriter {
@@ -46,48 +45,37 @@ impl StoreWriter {
         let version = Arc::clone(&self.reader.superversion.load().version);
         let sleep = |us: Option<u64>| NextWork::Wait(us.map_or(Step::Idle, Step::After));
 
-        // The scheduler decides again after a manual compaction has ended. The decisions that other
-        // threads wait for leave the loop, so that those threads are woken without the lock.
-        loop {
-            match self.decide(&mut state, &version, deletes_upto, now_us) {
-                Decision::Run(pick) => {
-                    if let Pick::Job(job) = &pick {
-                        state.running = Some(job_range(job, &version));
-                    }
-                    let attempt = unflushed.zip(state.schedule.freeing().applied_upto());
-                    let unflushed =
-                        attempt.map(|(deletes, upto)| UnflushedDeletes { upto, ..deletes });
-                    return NextWork::Run(Work { pick, version, unflushed });
-                }
-                Decision::Answer(job) => {
-                    let request = Arc::clone(&state.requests[0]);
-                    let Some(job) = job else {
-                        state.end_request(&request, Ok(None));
-                        break;
-                    };
-                    state.running = Some(job_range(&job, &version));
-                    return NextWork::Answer(request, job, version);
-                }
-                Decision::EndFreeing => return NextWork::EndFreeing,
-                Decision::EndManual => state.end_manual(),
-                Decision::EndWait => {
-                    state.end_wait();
-                    break;
-                }
-                // `up_to_date` tells a stalled ingest that no job is due. A postponed job is
-                // still due, so only a rest sets that flag.
-                Decision::Postpone(us) => return sleep(us),
-                Decision::Rest(us) if state.up_to_date => return sleep(us),
-                Decision::Rest(_) => {
-                    state.up_to_date = true;
-                    break;
-                }
+        let mut request = None;
+        let pick = match self.decide(&mut state, &version, deletes_upto, now_us) {
+            Decision::Run(pick) => pick,
+            Decision::Serve(job) => {
+                request = state.requests.front().cloned();
+                Pick::Job(job)
             }
-        }
+            Decision::EndFreeing => return NextWork::EndFreeing,
+            Decision::EndRequest => {
+                let request = Arc::clone(&state.requests[0]);
+                drop(state);
+                return NextWork::Wait(self.answer(&request, Ok(None)));
+            }
+            // `up_to_date` tells a stalled ingest that no job is due. A postponed job is
+            // still due, so only a rest sets that flag.
+            Decision::Postpone(us) => return sleep(us),
+            Decision::Rest(us) if state.up_to_date => return sleep(us),
+            Decision::Rest(_) => {
+                state.up_to_date = true;
+                drop(state);
+                self.notify_waiting();
+                return NextWork::Wait(Step::Worked);
+            }
+        };
 
-        drop(state);
-        self.notify_waiting();
-        NextWork::Wait(Step::Worked)
+        if let Pick::Job(job) = &pick {
+            state.running = Some(job_range(job, &version));
+        }
+        let attempt = unflushed.zip(state.schedule.freeing().applied_upto());
+        let unflushed = attempt.map(|(deletes, upto)| UnflushedDeletes { upto, ..deletes });
+        NextWork::Run(Work { pick, version, unflushed, request })
     }
 
     /// Observes the store, and asks the scheduler.
@@ -98,10 +86,17 @@ impl StoreWriter {
         deletes_upto: Option<SeqNo>,
         now_us: u64,
     ) -> Decision {
-        let CompactionState { manual, requests, waits, pauses, stopped, facts, schedule, .. } =
-            state;
-        let manual = manual.front();
-        let manual_horizon = manual.map(|it| self.reader.horizon().no_later_than(it.now_ms));
+        let CompactionState { requests, pauses, stopped, facts, schedule, .. } = state;
+        let manual_horizon;
+        let request = match requests.front().map(|request| &request.work) {
+            Some(RequestedWork::Range(manual)) => {
+                manual_horizon = self.reader.horizon().no_later_than(manual.now_ms);
+                Some(Requested::Range(manual.target(&manual_horizon)))
+            }
+            Some(RequestedWork::Job { wanted, .. }) => Some(Requested::Job(wanted)),
+            Some(RequestedWork::DueJobs { upto }) => Some(Requested::DueJobs(*upto)),
+            None => None,
+        };
         let horizon = schedule.garbage.headroom.map(|_| self.reader.horizon());
         let needs_free_space = deletes_upto.is_some() || schedule.closing.is_some();
 
@@ -116,9 +111,7 @@ impl StoreWriter {
             reclaims_space: self.reader.options.reclaims_space(),
             auto_compacts: self.reader.options.auto_compacts(),
             is_paused: *pauses > 0 || *stopped,
-            manual: manual.zip(manual_horizon.as_ref()).map(|(it, horizon)| it.target(horizon)),
-            wanted: requests.front().map(|request| &request.wanted),
-            awaited_upto: waits.front().map(|wait| wait.upto),
+            request,
             deletes_upto,
             opened_at: self.reader.recovery.last_seqno,
             free_space: if needs_free_space { self.free_space() } else { u64::MAX },

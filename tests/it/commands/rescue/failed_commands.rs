@@ -141,7 +141,7 @@ macro_rules! cases {
             use super::*;
 
             #[test]
-            #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+            #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
             fn a_kill_leaves_the_way_back() {
                 $case.survives("run --cycles 1");
             }

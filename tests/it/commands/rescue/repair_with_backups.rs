@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use crate::cli::schema::assert_valid;
+use crate::commands::{prepared, shell};
 use crate::support::process::Command;
 use crate::support::{RunResult, TestDir, bare, operation};
 
@@ -120,4 +121,22 @@ fn a_lost_wal_record_is_recovered_from_a_later_backup() {
     assert_eq!(dump, expected.text());
     let summary = report.expect(0).objects().pop().expect("a summary");
     assert_eq!([&summary["restored"], &summary["deleted"], &summary["recovered"]], [1, 1, 1]);
+}
+
+/// The retained WAL has the keys of the corrupt block, until the test removes it.
+#[test]
+fn a_rescue_says_what_a_backup_and_the_original_can_still_do() {
+    let corrupt = "printf sandsand | dd of=$(ls s/*.sst) bs=1 seek=100 conv=notrunc";
+    let place = prepared(&format!("beach load rows; beach flush; {corrupt}"));
+    let found = shell(&place, "beach find order:00001 --json").expect(3);
+    assert_eq!(found.of_kind("found")[0]["fate"], "unknown");
+
+    let plan = shell(&place, "beach repair").expect(0);
+    assert!(!plan.text().contains("--with"), "{}", plan.text());
+    let plan = shell(&place, "rm s/*.old; beach repair").expect(6);
+    assert!(plan.text().contains("could reduce the losses; add --with DIR"), "{}", plan.text());
+
+    shell(&place, "beach repair --with").expect(2);
+    let copied = shell(&place, "beach repair -o new").expect(6);
+    copied.stderr_has("beach --db s rewind KEY --to-seq N | beach --db new apply");
 }

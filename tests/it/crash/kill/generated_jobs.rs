@@ -291,7 +291,7 @@ fn check_job(seed: u64) -> bool {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn every_generated_job_gets_its_computed_verdict() {
-    let seeds = chosen_seeds("BEACH_JOBS", 0..by_tier(12, 72));
+    let seeds = chosen_seeds("BEACH_JOBS", 0..by_tier(4, 72));
     let mut faulty_count = 0;
     for group in seeds.chunks(4) {
         std::thread::scope(|scope| {

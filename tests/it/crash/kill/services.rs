@@ -13,7 +13,7 @@ pub(super) fn test_service(options: &str, script: &str, status: i32, text: &str)
 
 /// The limit on its steps ends the first run, long before `--wait`.
 #[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_busy_service_passes_with_and_without_tracing() {
     let script = "while echo row >> log; do echo saved; done";
     for tracing in ["", "--no-trace"] {

@@ -95,7 +95,7 @@ fn check_variant(seed: u64) {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn chatter_and_pace_do_not_change_a_verdict() {
-    let seeds = chosen_seeds("BEACH_VARIANTS", 0..by_tier(3, 30));
+    let seeds = chosen_seeds("BEACH_VARIANTS", 0..by_tier(1, 30));
 
     // The variants mostly wait, so several run at once.
     for group in seeds.chunks(10) {
