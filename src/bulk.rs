@@ -28,6 +28,7 @@ pub(crate) mod args;
 mod csv;
 mod documents;
 mod formulas;
+mod header;
 mod lines;
 mod ndjson;
 mod repeats;
@@ -51,7 +52,9 @@ pub(crate) use lines::Lines;
 pub(crate) use repeats::{RepeatFinder, Repeats};
 pub(crate) use writer::{DumpStyle, DumpWriter};
 
+use csv::Columns;
 use documents::Documents;
+use header::Header;
 use sheet::Sheet;
 
 /// The version of the three dump formats, for reading and writing.
@@ -223,7 +226,7 @@ enum DumpItem {
     End { total: Total, is_complete: bool },
     /// The summary of `scan --json`, which has no checksum.
     EndOfScan { records: u64 },
-    /// The row that marks a CSV export as incomplete.
+    /// The row that marks a CSV export as incomplete, or the summary of a scan that has failed.
     Incomplete,
 }
 
@@ -240,6 +243,8 @@ pub(crate) struct DumpReader<'i> {
     options: SheetArgs,
     checksum: RecordSum,
     has_header: bool,
+    /// The number of lines before the first row of a table.
+    header_lines: u64,
     ended: bool,
     skipped: u64,
     /// Whether a record of a TSV file without a header had the empty key.
@@ -256,8 +261,8 @@ enum InputForm {
     Json(Documents),
     /// Key, tab and value on each line.
     Tsv,
-    /// A CSV export. Holds the columns once the header line has been read.
-    Csv(Option<csv::Columns>),
+    /// A CSV export.
+    Csv(Columns),
     Sheet(Sheet),
 }
 
@@ -283,12 +288,17 @@ impl<'i> DumpReader<'i> {
             None => problem,
         })?;
 
+        let header_lines = match form {
+            InputForm::Csv(_) | InputForm::Sheet(_) => lines.passed_count(),
+            _ => 0,
+        };
         Ok(DumpReader {
+            has_header: matches!(&form, InputForm::Csv(columns) if columns.is_verified()),
+            header_lines,
             lines,
             form,
             options,
             checksum: RecordSum::default(),
-            has_header: false,
             ended: false,
             skipped: 0,
             has_empty_key: false,
@@ -314,6 +324,19 @@ impl<'i> DumpReader<'i> {
         let is_in_a_record =
             matches!(problem, InputError::Line { .. }) || self.lines.is_unterminated();
         (is_in_a_record && !self.has_header).then(|| self.record_line())
+    }
+
+    /// Says how to load the input again, from this line on.
+    pub(crate) fn resume_advice(&self, line: u64) -> String {
+        let first = self.header_lines + 1;
+        match self.form {
+            _ if self.has_header => String::new(),
+            InputForm::Json(_) => format!(", so resume at line {line}"),
+            _ => format!(
+                ", so resume at line {line}, by piping the input through: sed {first},{}d",
+                line - 1
+            ),
+        }
     }
 
     /// Returns an error located at the last record read.
@@ -364,7 +387,7 @@ impl<'i> DumpReader<'i> {
                 Ok(None)
             }
             DumpItem::Incomplete => {
-                let text = "the dump is incomplete, because `dump` met corruption or left data out; --lenient accepts that";
+                let text = "the dump is incomplete, because its command has failed or left data out; --lenient accepts that";
                 Err(InputError::Corrupt(text.to_owned()))
             }
         }
@@ -444,7 +467,7 @@ impl Iterator for DumpReader<'_> {
                     }
                     tsv::parse(line, self.has_header || options.escapes != Some(false))
                 }),
-                InputForm::Csv(columns) => csv::next(lines, columns),
+                InputForm::Csv(columns) => columns.next(lines),
                 InputForm::Sheet(table) => {
                     table.next(lines, options).map(|row| row.map(DumpItem::Record))
                 }
@@ -485,7 +508,7 @@ impl InputForm {
         options: &SheetArgs,
     ) -> Result<InputForm, InputError> {
         if !options.columns.is_empty() && format != Some(Format::Ndjson) {
-            return Ok(InputForm::Sheet(Sheet::open(lines, options, format)?));
+            return InputForm::of_table(Header::read(lines, options, format)?, lines, options);
         }
 
         // A line that starts with `[` is a JSON array, unless it contains a tab: a TSV key may
@@ -512,12 +535,8 @@ impl InputForm {
             return Ok(InputForm::Ndjson);
         }
 
-        // Only the reader of exports knows their escapes and their Base64 columns.
-        let is_export = options.key == ["key"]
-            && options.value.as_deref() == Some("value")
-            && first.is_some_and(|it| csv::Columns::parse(it).is_ok_and(|it| it.has("value_b64")));
-        if !options.key.is_empty() && !is_export {
-            return Ok(InputForm::Sheet(Sheet::open(lines, options, format)?));
+        if !options.key.is_empty() {
+            return InputForm::of_table(Header::read(lines, options, format)?, lines, options);
         }
 
         let no_dump = |why| {
@@ -527,10 +546,33 @@ impl InputForm {
             InputError::WrongFileType { expected: DUMP, detail }
         };
         match (format.or(found), first) {
-            (Some(Format::Csv), _) => Ok(InputForm::Csv(None)),
-            (Some(_), _) => Ok(InputForm::Tsv),
             (None, None) => Err(no_dump("it is empty")),
-            (None, Some(_)) => Err(no_dump("its first line matches none of these formats")),
+            (Some(Format::Csv), Some(_)) => {
+                InputForm::of_table(Header::read(lines, options, format)?, lines, options)
+            }
+            (Some(_), _) => Ok(InputForm::Tsv),
+            // An export may follow a title.
+            (None, Some(_)) => match Header::read(lines, options, format) {
+                Ok(header) => InputForm::of_table(header, lines, options),
+                Err(problem @ InputError::Io(_)) => Err(problem),
+                Err(_) => Err(no_dump("its first line matches none of these formats")),
+            },
+        }
+    }
+
+    /// Chooses the reader for the rows after a header. Only that of exports knows their escapes and their
+    /// further columns.
+    fn of_table(
+        header: Header,
+        lines: &Lines<'_>,
+        options: &SheetArgs,
+    ) -> Result<InputForm, InputError> {
+        match Columns::of(&header, options).map_err(|why| lines.error(why))? {
+            Some(columns) => Ok(InputForm::Csv(columns)),
+            None if options.key.is_empty() => {
+                Err(lines.error("for a TSV file with a header, give --key key --value value"))
+            }
+            None => Ok(InputForm::Sheet(Sheet::new(header, lines, options)?)),
         }
     }
 }
@@ -541,7 +583,7 @@ fn detect(line: &[u8]) -> Option<Format> {
     let is_json = RawFields::parse(line).is_ok();
     if is_json || (line.starts_with(b"{") && !has_tab) {
         Some(Format::Ndjson)
-    } else if csv::Columns::parse(line).is_ok() {
+    } else if csv::is_header(line) {
         Some(Format::Csv)
     } else if has_tab || tsv::is_header(line) {
         Some(Format::Tsv)

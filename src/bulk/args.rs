@@ -16,6 +16,16 @@ pub(crate) enum Format {
     Csv,
 }
 
+/// The options that describe a file of records.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct FileArgs {
+    /// The dump's format [default: detected from its first line]
+    #[arg(long)]
+    pub format: Option<Format>,
+    #[command(flatten)]
+    pub table: SheetArgs,
+}
+
 /// The options for reading another program's CSV, TSV or JSON file.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "CSV, TSV and JSON from other programs")]
@@ -55,7 +65,8 @@ pub(crate) struct SheetArgs {
     /// `jq @tsv` and `mysql --batch`
     ///
     /// `beach scan` writes these escapes too. `--escapes=no` keeps every backslash. Without this option,
-    /// a line of a TSV file is refused if it can be read in both ways. A dump needs no option.
+    /// a line of a TSV file is refused if it can be read in both ways. A dump needs no option. In a CSV
+    /// file with the columns key and value, the option instead removes the apostrophes of `beach dump`.
     #[arg(
         long,
         value_name = "yes|no",
@@ -73,6 +84,21 @@ pub(crate) struct SheetArgs {
 }
 
 impl SheetArgs {
+    /// Whether the records come from the columns `key` and `value`, as those of an export do.
+    pub(super) fn selects_pairs(&self) -> bool {
+        match (&self.key[..], &self.value) {
+            ([key], Some(value)) => {
+                key.eq_ignore_ascii_case("key") && value.eq_ignore_ascii_case("value")
+            }
+            (keys, _) => keys.is_empty(),
+        }
+    }
+
+    /// Whether the command line has one of these options. The others need `--key`.
+    pub(crate) fn is_given(&self) -> bool {
+        !self.key.is_empty() || self.escapes.is_some() || self.charset.is_some()
+    }
+
     /// Returns the names of the key columns. A name with commas is a list, unless the input has a
     /// column of that name.
     pub(crate) fn key_names(&self, has_column: impl Fn(&str) -> bool) -> Vec<&str> {

@@ -11,8 +11,10 @@ use std::borrow::Cow;
 use std::io::{self, Write};
 use std::str;
 
+use super::args::SheetArgs;
+use super::header::{self, Header};
 use super::rows::{self, Cells, Quotes, Row};
-use super::sheet::{NOT_UTF8, REPEATED_HEADER};
+use super::sheet::{NOT_UTF8, REPEATED_HEADER, is_blank};
 use super::{DumpItem, DumpStyle, INCOMPLETE, InputError, Lines, Record, Total, formulas};
 use crate::Attributes;
 use crate::cli::Encoding;
@@ -30,56 +32,150 @@ const VERIFIED_ESCAPE_COLUMN: &str = "apostrophe_escapes_formulas";
 /// The `key_b64` of the empty key. Two empty cells are a row whose key was forgotten.
 const EMPTY_KEY: &str = "(empty)";
 
-const EXPECTED_COLUMNS: &str = "a dump needs the columns key and value (or key_b64 and value_b64); for any other file, name the key column with --key COLUMN";
+/// How to read an apostrophe before a formula.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Apostrophes {
+    AreEscapes,
+    AreText,
+    /// The file may be an export that has lost [`ESCAPE_COLUMN`], which looks empty.
+    AreRefused,
+}
 
-/// The header of a CSV file.
+impl Apostrophes {
+    /// `escapes` is the option `--escapes`.
+    pub(super) fn of(escapes: Option<bool>) -> Apostrophes {
+        match escapes {
+            Some(true) => Apostrophes::AreEscapes,
+            Some(false) => Apostrophes::AreText,
+            None => Apostrophes::AreRefused,
+        }
+    }
+
+    pub(super) fn resolve(self, cell: &mut Vec<u8>, separator: u8) -> Result<(), String> {
+        if self == Apostrophes::AreText || !formulas::has_apostrophes(cell) {
+            return Ok(());
+        }
+        if self == Apostrophes::AreEscapes {
+            *cell = formulas::without_apostrophes(std::mem::take(cell));
+            return Ok(());
+        }
+
+        // In TSV, `--escapes=yes` concerns backslashes.
+        let step = if separator == b'\t' { "save the file as CSV, and give" } else { "give" };
+        Err(format!(
+            "the apostrophe in \"{}\" may be the escape of a formula; for an edited export, {step} --escapes=yes; to keep the apostrophe, give --escapes=no",
+            excerpt(cell)
+        ))
+    }
+}
+
+/// The columns of an export.
 pub(super) struct Columns {
+    /// The name of each column in an export, or the empty string for any other column.
     names: Vec<&'static str>,
-    separator: u8,
+    header: Header,
+    apostrophes: Apostrophes,
+    /// Whether `--key` and `--value` have declared that the other columns do not matter.
+    ignores_others: bool,
+}
+
+/// Whether a line is the header of an export, or of a CSV file with the columns `key` and `value`.
+pub(super) fn is_header(line: &[u8]) -> bool {
+    let separators: &[u8] = if line.contains(&b'\t') { b"\t" } else { b",;" };
+    separators.iter().any(|separator| {
+        let mut row = Row::new(*separator, Quotes::Lenient);
+        let is_valid = row.add(&line[..line.len().min(1000)]).is_ok();
+        let names = header::names(&row);
+        is_valid
+            && header::missing_column(&names, &SheetArgs::default()).is_none()
+            && (*separator != b'\t' || own_columns(&names).next().is_some())
+    })
+}
+
+/// Returns those columns of an export, besides `key` and `value`, that are among these names.
+fn own_columns(names: &[String]) -> impl Iterator<Item = &'static str> {
+    let own = HEADER.split(',').skip(2).chain([ESCAPE_COLUMN, VERIFIED_ESCAPE_COLUMN]);
+    own.filter(|own| names.iter().any(|name| name.eq_ignore_ascii_case(own)))
 }
 
 impl Columns {
-    /// Parses a header. In many regions, a spreadsheet saves the edited file with semicolons.
-    pub(super) fn parse(line: &[u8]) -> Result<Columns, String> {
-        let separator = if line.contains(&b';') && !line.contains(&b',') { b';' } else { b',' };
-        let mut row = Row::new(separator, Quotes::Strict);
-        row.add(&line[..line.len().min(1000)])?;
-        if row.is_open() {
-            return Err(rows::NEVER_CLOSED.to_owned());
+    /// Returns `None` if the header is that of another program's file.
+    pub(super) fn of(header: &Header, options: &SheetArgs) -> Result<Option<Columns>, String> {
+        let own: Vec<&str> = own_columns(&header.names).collect();
+        let ignores_others = !options.key.is_empty();
+        if !options.selects_pairs() {
+            if own.contains(&ESCAPE_COLUMN) || own.starts_with(&["key_b64", "value_b64"]) {
+                let why = "this is an export of `beach dump`, whose cells are escaped; leave out --key, or give --key key --value value";
+                return Err(why.to_owned());
+            }
+            return Ok(None);
+        }
+        if own.is_empty() && (ignores_others || header.separator == b'\t') {
+            return Ok(None);
         }
 
-        let mut columns = Columns { names: Vec::new(), separator };
-        for cell in &row.cells {
-            let mut known = HEADER.split(',').chain(["t", ESCAPE_COLUMN, VERIFIED_ESCAPE_COLUMN]);
-            let Some(name) = known.find(|name| name.as_bytes() == cell) else {
-                return Err(format!("unknown column \"{}\"; {EXPECTED_COLUMNS}", excerpt(cell)));
-            };
-            if columns.has(name) {
+        let mut known = [&["key", "value"], &own[..]].concat();
+        if header.names[0] == "t" && (!ignores_others || own.contains(&"value_b64")) {
+            known.push("t");
+        }
+        let mut names = Vec::new();
+        for given in &header.names {
+            let name = known.iter().copied().find(|name| name.eq_ignore_ascii_case(given));
+            if name.is_none() && !given.is_empty() && !ignores_others {
+                return Err(format!(
+                    "unknown column \"{}\"; delete it, or ignore it with --key key --value value",
+                    excerpt(given)
+                ));
+            }
+            if let Some(name) = name
+                && names.contains(&name)
+            {
                 return Err(format!("the column \"{name}\" occurs twice"));
             }
-            columns.names.push(name);
+            names.push(name.unwrap_or_default());
         }
 
-        let has_key = columns.has("key") || columns.has("key_b64");
-        let has_value = columns.has("value") || columns.has("value_b64");
-        if has_key && has_value { Ok(columns) } else { Err(EXPECTED_COLUMNS.to_owned()) }
+        let mut apostrophes = Apostrophes::of(options.escapes);
+        if names.contains(&ESCAPE_COLUMN) {
+            apostrophes = Apostrophes::AreEscapes;
+        } else if names.contains(&"t") {
+            apostrophes = Apostrophes::AreText;
+        }
+        Ok(Some(Columns { names, header: header.clone(), apostrophes, ignores_others }))
     }
 
-    pub(super) fn has(&self, name: &str) -> bool {
+    pub(super) fn is_verified(&self) -> bool {
+        self.has("t")
+    }
+
+    /// Reads the next item.
+    pub(super) fn next(&self, lines: &mut Lines<'_>) -> Option<Result<DumpItem, InputError>> {
+        // In a verified dump an opening quote is always intended, so the lines after it are never rows.
+        let cells = if self.is_verified() {
+            rows::next(lines, self.header.separator, Quotes::Strict, /* may_reread */ false)
+        } else {
+            self.next_edited(lines)
+        };
+        Some(cells.transpose()?.and_then(|cells| self.item(cells).map_err(|why| lines.error(why))))
+    }
+
+    fn has(&self, name: &str) -> bool {
         self.names.contains(&name)
     }
 
     /// Reads the next row of a plain table.
     fn next_edited(&self, lines: &mut Lines<'_>) -> Result<Option<Cells>, InputError> {
-        let width = self.names.len();
+        let Header { separator, names, is_padded } = &self.header;
+        let quotes = if *is_padded { Quotes::Padded } else { Quotes::Strict };
+        let width = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         while let Some(mut cells) =
-            rows::next(lines, self.separator, Quotes::Strict, /* may_reread */ true)?
+            rows::next(lines, *separator, quotes, /* may_reread */ true)?
         {
             // Spreadsheets leave rows of separators under the data.
             if cells.iter().all(Vec::is_empty) {
                 continue;
             }
-            if self.names.iter().map(|it| it.as_bytes()).eq(&cells) {
+            if names.iter().map(String::as_bytes).eq(cells.iter().map(|it| it.trim_ascii())) {
                 return Err(lines.error(REPEATED_HEADER));
             }
             rows::check_not_utf16(cells.iter().map(Vec::as_slice)).map_err(|it| lines.error(it))?;
@@ -87,7 +183,7 @@ impl Columns {
             if cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
                 return Err(lines.error(NOT_UTF8));
             }
-            cells.resize(cells.len().max(width), Vec::new());
+            cells.resize(cells.len().max(names.len()), Vec::new());
             return Ok(Some(cells));
         }
         Ok(None)
@@ -97,10 +193,17 @@ impl Columns {
         if cells.len() != self.names.len() {
             return Err(rows::cell_count_error(cells.len(), self.names.len()));
         }
-        if self.has(ESCAPE_COLUMN) {
-            cells = cells.into_iter().map(formulas::without_apostrophes).collect();
-        } else if self.has(VERIFIED_ESCAPE_COLUMN) {
-            for cell in cells.iter_mut().filter(|cell| cell.starts_with(b"'")) {
+        let is_verified = self.is_verified();
+        let has_verified_escapes = self.has(VERIFIED_ESCAPE_COLUMN);
+        for (cell, name) in cells.iter_mut().zip(&self.names).filter(|(cell, _)| !cell.is_empty()) {
+            if name.is_empty() {
+                if !self.ignores_others && !is_blank(cell) {
+                    let why = "a column without a name has text; delete it, or ignore it with --key key --value value";
+                    return Err(why.to_owned());
+                }
+            } else if !has_verified_escapes {
+                self.apostrophes.resolve(cell, b',')?;
+            } else if cell.starts_with(b"'") {
                 cell.remove(0);
             }
         }
@@ -116,7 +219,7 @@ impl Columns {
                 let is_complete = cell("key_b64") != INCOMPLETE.as_bytes();
                 return Ok(DumpItem::End { total: total?, is_complete });
             }
-            other if self.has("t") && other != b"entry" => {
+            other if is_verified && other != b"entry" => {
                 return Err(format!("unknown kind \"{}\" in column t", excerpt(other)));
             }
             _ => {}
@@ -126,13 +229,16 @@ impl Columns {
         if expires_ms == INCOMPLETE.as_bytes() {
             return Ok(DumpItem::Incomplete);
         }
-        let attributes = Attributes {
-            expires_ms: parse_cell("expires_ms", expires_ms)?,
-            tag: parse_cell("tag", cell("tag"))?.unwrap_or(0),
+        let tag = match parse_cell("tag", cell("tag")) {
+            // Other programs have columns of this name too, with words in them.
+            Err(_) if self.ignores_others && own_columns(&self.header.names).count() == 1 => None,
+            tag => tag?,
         };
+        let attributes =
+            Attributes { expires_ms: parse_cell("expires_ms", expires_ms)?, tag: tag.unwrap_or(0) };
         let key = match (cell("key"), cell("key_b64")) {
             (plain, base64) if plain.is_empty() && base64 == EMPTY_KEY.as_bytes() => plain,
-            (plain, base64) if plain.is_empty() && base64.is_empty() && !self.has("t") => {
+            (plain, base64) if plain.is_empty() && base64.is_empty() && !is_verified => {
                 return Err("the key is empty".to_owned());
             }
             (plain, base64) => decode_cell_pair("key", plain, &base64)?,
@@ -141,28 +247,6 @@ impl Columns {
         let keyspace = parse_cell("keyspace", cell("keyspace"))?;
         Ok(Record { keyspace, key, value, attributes }.into())
     }
-}
-
-/// Reads the next item. `header` is `None` until the first line has been read.
-pub(super) fn next(
-    lines: &mut Lines<'_>,
-    header: &mut Option<Columns>,
-) -> Option<Result<DumpItem, InputError>> {
-    let Some(columns) = header else {
-        return match lines.next_parsed(Columns::parse)?.map(|columns| header.insert(columns)) {
-            Ok(columns) if columns.has("t") => Some(Ok(DumpItem::Header)),
-            Ok(_) => next(lines, header),
-            Err(problem) => Some(Err(problem)),
-        };
-    };
-
-    // In a verified dump an opening quote is always intended, so the lines after it are never rows.
-    let cells = if columns.has("t") {
-        rows::next(lines, columns.separator, Quotes::Strict, /* may_reread */ false)
-    } else {
-        columns.next_edited(lines)
-    };
-    Some(cells.transpose()?.and_then(|cells| columns.item(cells).map_err(|why| lines.error(why))))
 }
 
 /// Parses a cell, unless it is empty.

@@ -3,6 +3,9 @@
 //! A spreadsheet may split a line at commas, semicolons or tabs, whatever the file's own separator is,
 //! and may then ignore the file's quotes. So a cell can begin at the start of a text, and after each
 //! of those characters or a line break. This module calls the text at such a place a *part*.
+//!
+//! A comma in CSV is the exception. Its cell is quoted, and a spreadsheet that splits at commas sees that quote
+//! at the start of a cell, so it begins no other cell there.
 
 use std::borrow::Cow;
 
@@ -41,32 +44,42 @@ pub(super) fn is_plain(text: &[u8]) -> bool {
         && pairs.fold(true, |all, (byte, next)| all & (!is_separator(*byte) | is_harmless(*next)))
 }
 
-/// Puts an apostrophe before each formula. A formula that already follows apostrophes gets one more,
-/// so that [`without_apostrophes`] can tell the two apart. No other text changes.
+/// Puts an apostrophe before each formula of a CSV cell. Text that looks like an escaped formula gets one
+/// more, so that [`without_apostrophes`] can tell the two apart. No other text changes.
 pub(super) fn with_apostrophes(text: &str) -> Cow<'_, str> {
     if is_plain(text.as_bytes()) {
         return text.into();
     }
-    let escape = |part| [if follows_apostrophes(part) { "'" } else { "" }, part];
-    parts(text).flat_map(escape).collect()
+
+    let mut escaped = String::with_capacity(text.len() + 1);
+    for part in parts(text) {
+        if is_escaped(part) || (is_formula(part) && !escaped.ends_with(',')) {
+            escaped.push('\'');
+        }
+        escaped.push_str(part);
+    }
+    escaped.into()
 }
 
-/// Reverses [`with_apostrophes`].
+/// Whether [`without_apostrophes`] changes a cell.
+pub(super) fn has_apostrophes(cell: &[u8]) -> bool {
+    cell.contains(&b'\'') && str::from_utf8(cell).is_ok_and(|text| parts(text).any(is_escaped))
+}
+
+/// Reverses [`with_apostrophes`]. The exports of earlier builds also have an escape after a comma.
 pub(super) fn without_apostrophes(cell: Vec<u8>) -> Vec<u8> {
     if cell.contains(&b'\'')
         && let Ok(text) = str::from_utf8(&cell)
     {
-        let parts = parts(text).map(|part| {
-            part.strip_prefix('\'').filter(|rest| follows_apostrophes(rest)).unwrap_or(part)
-        });
+        let parts = parts(text).map(|part| if is_escaped(part) { &part[1..] } else { part });
         return parts.collect::<String>().into_bytes();
     }
     cell
 }
 
-/// Whether a part is a formula after any number of apostrophes.
-fn follows_apostrophes(part: &str) -> bool {
-    is_formula(part.trim_start_matches('\''))
+/// Whether a part is a formula after one or more apostrophes.
+fn is_escaped(part: &str) -> bool {
+    part.starts_with('\'') && is_formula(part.trim_start_matches('\''))
 }
 
 #[cfg(test)]
@@ -79,7 +92,9 @@ mod tests {
             ("=1+1", "'=1+1"),
             ("+49 30 1234", "'+49 30 1234"),
             (" ＝1", "' ＝1"),
-            ("x;\"=1,@a\t-2\n+3", "x;'\"=1,'@a\t'-2\n'+3"),
+            ("x;\"=1,@a\t-2\n+3", "x;'\"=1,@a\t'-2\n'+3"),
+            ("[37.77,-122.41]", "[37.77,-122.41]"),
+            ("a,'=1", "a,''=1"),
             ("'=1", "''=1"),
             ("'tis,'twas", "'tis,'twas"),
             ("a=1;b=2", "a=1;b=2"),
@@ -88,6 +103,11 @@ mod tests {
             assert_eq!(with_apostrophes(text), escaped);
             assert_eq!(without_apostrophes(escaped.into()), text.as_bytes());
         }
+    }
+
+    #[test]
+    fn an_earlier_builds_escape_after_a_comma_is_removed() {
+        assert_eq!(without_apostrophes(b"[37.77,'-122.41]".to_vec()), b"[37.77,-122.41]");
     }
 
     #[test]

@@ -105,6 +105,11 @@ impl<'i> Lines<'i> {
         self.number
     }
 
+    /// The number of lines before the next one that [`Lines::next_line`] reads or has peeked at.
+    pub(super) fn passed_count(&self) -> u64 {
+        self.number - u64::from(self.peeked)
+    }
+
     /// Bytes read so far.
     pub(crate) fn position(&self) -> u64 {
         self.position

@@ -29,6 +29,10 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
         }
         "summary" => {
             if let (Some(records), None) = (number("records"), fields.get("crc32")) {
+                let has_failed = fields.get("complete").is_some() && !fields.is_true("complete");
+                if has_failed || number("unmerged").is_some() || number("wide").is_some() {
+                    return Ok(DumpItem::Incomplete);
+                }
                 return Ok(DumpItem::EndOfScan { records });
             }
             let records = number("records").map(|count| count.to_string()).unwrap_or_default();

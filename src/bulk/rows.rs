@@ -19,6 +19,8 @@ pub(super) type Cells = Vec<Vec<u8>>;
 pub(super) enum Quotes {
     /// A cell that contains a quote must itself be quoted, as in BeachDB's dumps.
     Strict,
+    /// Like `Strict`, but the spaces around an unquoted cell are padding.
+    Padded,
     /// Like `Strict`, but allows a quote inside an unquoted cell, as in `5'9" tall`.
     Lenient,
     /// Quotes are ordinary characters.
@@ -170,7 +172,7 @@ impl Row {
             match remainder {
                 Some([separator, next @ ..]) if *separator == self.separator => rest = next,
                 None | Some([]) => return Ok(()),
-                Some(_) if self.quotes == Quotes::Strict => return Err(CLOSED_EARLY),
+                Some(_) if self.quotes != Quotes::Lenient => return Err(CLOSED_EARLY),
                 Some(_) => return Err(CLOSED_EARLY_IN_TABLE),
             }
         }
@@ -222,16 +224,21 @@ impl Row {
         let (cell, remainder) = rest.split_at(end.unwrap_or(rest.len()));
         match self.quotes {
             _ if is_plain => {}
-            Quotes::Strict if cell.contains(&b'"') => return Err(QUOTE_IN_UNQUOTED_CELL),
+            Quotes::Strict | Quotes::Padded if cell.contains(&b'"') => {
+                return Err(QUOTE_IN_UNQUOTED_CELL);
+            }
             Quotes::Lenient if cell.trim_ascii_start().starts_with(b"\"") => {
                 return Err(QUOTE_AFTER_SPACE);
             }
             // With a NUL byte, the cause is probably UTF-16, which `check_not_utf16` names.
-            Quotes::Strict | Quotes::Lenient if cell.contains(&b'\r') && !cell.contains(&0) => {
+            Quotes::Strict | Quotes::Padded | Quotes::Lenient
+                if cell.contains(&b'\r') && !cell.contains(&0) =>
+            {
                 return Err(BARE_RETURN);
             }
             _ => {}
         }
+        let cell = if self.quotes == Quotes::Padded { cell.trim_ascii() } else { cell };
         self.check_room(cell.len())?;
         self.cells.push(cell.to_vec());
         Ok(Some(remainder))

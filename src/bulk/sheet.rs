@@ -4,23 +4,13 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use super::rows::{self, Cells, Quotes, Row};
-use super::{InputError, InputRecord, Lines, list_first_names};
+use super::csv::Apostrophes;
+use super::header::{Header, find};
+use super::rows::{self, Cells, Quotes};
+use super::{InputError, InputRecord, Lines};
 use crate::VALUE_SIZE_MAX;
-use crate::bulk::args::{Format, SheetArgs};
-use crate::cli::plural;
+use crate::bulk::args::SheetArgs;
 use crate::text::encode::{Encoding, excerpt};
-
-/// The separators to try if none is given. A separator is chosen if splitting the header at it
-/// yields the requested column names.
-const SEPARATORS: &[u8] = b",;\t|";
-
-/// The number of lines that are searched for the header, because title lines may precede it.
-const HEADER_LINES_MAX: usize = 50;
-
-/// The maximum size of the header, in bytes. The header is parsed with all candidate separators at
-/// once.
-const HEADER_SIZE_MAX: usize = 64 << 20;
 
 pub(super) const NOT_UTF8: &str = "the text is not UTF-8; if the file was saved on Windows, add --charset windows-1252 or the code page of its region";
 
@@ -34,6 +24,9 @@ pub(super) struct Sheet {
     quotes: Quotes,
     /// Whether backslashes are escapes, or `None` for a TSV file for which no option says so.
     has_escapes: Option<bool>,
+    /// The indexes of the columns `key` and `value`, if the file has both, and may thus be a part of an export.
+    pair_columns: Option<[usize; 2]>,
+    apostrophes: Apostrophes,
     /// Whether the header has a space after each separator. If so, spaces around cells are padding
     /// and are trimmed.
     is_padded: bool,
@@ -53,34 +46,24 @@ struct Column {
 }
 
 impl Sheet {
-    /// Reads the header. A file that lacks a requested column is rejected here, before a store is
-    /// opened.
-    pub(super) fn open(
-        lines: &mut Lines<'_>,
+    /// Prepares to read the rows after this header.
+    pub(super) fn new(
+        Header { separator, names, is_padded }: Header,
+        lines: &Lines<'_>,
         options: &SheetArgs,
-        format: Option<Format>,
     ) -> Result<Sheet, InputError> {
-        lines.skip(options.skip)?;
-        let has_escapes = options.escapes == Some(true);
-        let quotes =
-            if options.no_quotes || has_escapes { Quotes::Literal } else { Quotes::Lenient };
-
-        let is_tsv = format == Some(Format::Tsv);
-        let mut separators = match options.separator.or(is_tsv.then_some(b'\t')) {
-            Some(separator) => vec![separator],
-            None => SEPARATORS.to_vec(),
-        };
-        // Excel declares the separator in a line such as `sep=;`.
-        if let Some([b's', b'e', b'p', b'=', separator]) = lines.peek()? {
-            separators = vec![*separator];
-            lines.next_line()?;
+        // `--escapes` decides about the apostrophes of an edited export, or else about backslashes.
+        let pair_columns = find(&names, "key").zip(find(&names, "value")).map(Into::into);
+        let mut has_escapes = options.escapes.or((separator != b'\t').then_some(false));
+        let mut apostrophes = Apostrophes::of(options.escapes);
+        if separator == b'\t' {
+            apostrophes = Apostrophes::of(options.escapes.map(|_| false));
+        } else if pair_columns.is_some() {
+            has_escapes = Some(false);
         }
+        let is_literal = options.no_quotes || has_escapes == Some(true);
+        let quotes = if is_literal { Quotes::Literal } else { Quotes::Lenient };
 
-        let Header { separator, names, is_padded } = if options.columns.is_empty() {
-            find_header(lines, options, &separators, quotes)?
-        } else {
-            given_header(lines, options, &separators, quotes)?
-        };
         let keys = options.key_names(|name| find(&names, name).is_some());
         let keys: Vec<_> = keys.into_iter().filter_map(|key| find(&names, key)).collect();
         if let Some(at) = repeated(&keys).next() {
@@ -101,7 +84,9 @@ impl Sheet {
         Ok(Sheet {
             separator,
             quotes,
-            has_escapes: options.escapes.or((separator != b'\t').then_some(false)),
+            has_escapes,
+            pair_columns,
+            apostrophes,
             is_padded,
             columns: columns.collect(),
             width,
@@ -166,6 +151,10 @@ impl Sheet {
             } else if !cell.is_ascii() && str::from_utf8(cell).is_err() {
                 return Err(NOT_UTF8.to_owned());
             }
+        }
+
+        for at in self.pair_columns.into_iter().flatten() {
+            self.apostrophes.resolve(&mut row[at], self.separator)?;
         }
 
         if self.keys.iter().all(|at| is_blank(&row[*at])) {
@@ -249,7 +238,7 @@ fn repeated<N: Hash + Eq>(names: &[N]) -> impl Iterator<Item = usize> {
     (0..names.len()).filter(move |at| counts[&names[*at]] > 1)
 }
 
-fn is_blank(cell: &[u8]) -> bool {
+pub(super) fn is_blank(cell: &[u8]) -> bool {
     cell.trim_ascii().is_empty()
 }
 
@@ -264,197 +253,6 @@ fn is_horizontal_rule(row: &Cells) -> bool {
             || marks().filter(|byte| **byte == b'-').count() >= 2
     };
     marks().all(|byte| b"-=`+: ".contains(byte)) && is_long()
-}
-
-/// Returns the index of the column with this name. Case is ignored unless several columns would
-/// then match.
-fn find(names: &[String], column_name: &str) -> Option<usize> {
-    if let Some(exact) = names.iter().position(|name| name == column_name) {
-        return Some(exact);
-    }
-    let mut alike = (0..names.len()).filter(|at| names[*at].eq_ignore_ascii_case(column_name));
-    match (alike.next(), alike.next()) {
-        (Some(only), None) => Some(only),
-        _ => None,
-    }
-}
-
-/// A line that was parsed as a header with one separator.
-#[derive(Clone)]
-struct Header {
-    separator: u8,
-    names: Vec<String>,
-    /// Whether a space follows each separator.
-    is_padded: bool,
-}
-
-/// Returns the first column of `--key` or `--value` that is not among `names`.
-fn missing_column<'a>(names: &[String], options: &'a SheetArgs) -> Option<&'a str> {
-    let has_column = |name: &str| find(names, name).is_some();
-    let keys = options.key_names(has_column).into_iter();
-    keys.chain(options.value.as_deref()).find(|name| !has_column(name))
-}
-
-fn no_column_error(names: &[String], options: &SheetArgs) -> String {
-    let missing = missing_column(names, options).unwrap_or_default();
-    format!("no column {missing:?}; the columns are: {}", list_first_names(names))
-}
-
-/// Takes the names from `--columns`, with the separator that gives the first row as many cells.
-fn given_header(
-    lines: &mut Lines<'_>,
-    options: &SheetArgs,
-    separators: &[u8],
-    quotes: Quotes,
-) -> Result<Header, InputError> {
-    let names: Vec<_> = options.columns.iter().map(|name| name.trim().to_owned()).collect();
-    if missing_column(&names, options).is_some() {
-        return Err(InputError::in_line(1, no_column_error(&names, options)));
-    }
-    let Some(first) = lines.peek()? else {
-        return Err(InputError::in_line(1, "the input contains no text"));
-    };
-
-    let fits = |separator: &u8| {
-        let mut row = Row::new(*separator, quotes);
-        // A quoted cell may continue in the next line, where the other cells are then too.
-        row.add(first).is_ok() && (row.cells.len() == names.len() || row.is_open())
-    };
-    let fitting: Vec<u8> = separators.iter().copied().filter(fits).collect();
-    match (separators, &fitting[..], names.len()) {
-        ([separator], ..) | (_, [separator], _) | (_, [separator, ..], 1) => {
-            Ok(Header { separator: *separator, names, is_padded: false })
-        }
-        _ => Err(lines.error(format!(
-            "cannot tell which separator divides this row into the {} of --columns; give --separator",
-            plural(names.len() as u64, "column")
-        ))),
-    }
-}
-
-/// Finds the header line and its separator.
-///
-/// A line with a single cell before the header is skipped as a title. A line with several cells is
-/// not skipped, because it may be the real header and the user may have misspelt the column name.
-/// If a later line has the requested name, the error mentions that line.
-fn find_header(
-    lines: &mut Lines<'_>,
-    requested: &SheetArgs,
-    separators: &[u8],
-    quotes: Quotes,
-) -> Result<Header, InputError> {
-    let missing = |names: &[String]| missing_column(names, requested);
-    let filled = |names: &[String]| names.iter().filter(|name| !name.trim().is_empty()).count();
-
-    // The most likely header among the lines that lack a requested column.
-    let mut above_line = 0;
-    let mut above_names = Vec::new();
-    let mut later = None;
-    for _ in 0..HEADER_LINES_MAX {
-        let readings = read_header(lines, separators, quotes, |names| missing(names).is_none())?;
-        let Some(readings) = readings else { break };
-        let number = lines.number();
-        let found = readings.iter().find(|header| missing(&header.names).is_none());
-        match (found, filled(&above_names)) {
-            (Some(header), 0) => return Ok(header.clone()),
-            (Some(header), 1) if filled(&header.names) > 1 => return Ok(header.clone()),
-            (Some(_), 2..) => {
-                later = Some(number);
-                break;
-            }
-            _ => {}
-        }
-
-        let best = readings.into_iter().map(|header| header.names).max_by_key(|it| filled(it));
-        let best = best.unwrap_or_default();
-        if filled(&best).min(2) > filled(&above_names) {
-            above_line = number;
-            above_names = best;
-        }
-    }
-
-    if above_line == 0 {
-        return Err(InputError::in_line(1, "the input contains no text"));
-    }
-    let advice = later.map_or(String::new(), |line| {
-        format!("; if line {line} names the columns, add --skip {}", line - 1)
-    });
-    Err(InputError::in_line(above_line, no_column_error(&above_names, requested) + &advice))
-}
-
-/// Parses the next line as a header, once with each separator. A quoted name may span lines.
-fn read_header(
-    lines: &mut Lines<'_>,
-    separators: &[u8],
-    quotes: Quotes,
-    is_header: impl Fn(&[String]) -> bool,
-) -> Result<Option<Vec<Header>>, InputError> {
-    let mut rows: Vec<Row> = separators.iter().map(|it| Row::new(*it, quotes)).collect();
-    let mut parse_error = None;
-    // The number of the header's first line, or 0 until that line has been read.
-    let mut number = 0;
-    let mut size = 0;
-    for _ in 0..HEADER_LINES_MAX {
-        let line = match number {
-            0 => lines.next_line()?,
-            _ => lines.continue_line()?,
-        };
-        let Some(line) = line else { break };
-
-        size += line.len();
-        if size > HEADER_SIZE_MAX {
-            let limit = HEADER_SIZE_MAX >> 20;
-            return Err(lines.error(format!("the header is longer than {limit} MiB")));
-        }
-        if str::from_utf8(line).is_err() {
-            return Err(lines.error(NOT_UTF8));
-        }
-
-        // Rule out each separator with which the line does not parse.
-        rows.retain_mut(|row| {
-            let added = if number == 0 || row.is_open() { row.add(line) } else { Ok(()) };
-            if let Err(why) = added {
-                parse_error = Some(why);
-            }
-            added.is_ok()
-        });
-        if let Some(why @ rows::TOO_MANY_CELLS) = parse_error {
-            return Err(lines.error(why));
-        }
-
-        if number == 0 {
-            number = lines.number();
-        }
-        let mut whole = rows.iter().filter(|row| !row.is_open());
-        if whole.any(|row| is_header(&names(row))) || rows.iter().all(|row| !row.is_open()) {
-            break;
-        }
-    }
-
-    if number == 0 {
-        return Ok(None);
-    }
-    rows.retain(|row| !row.is_open());
-    if rows.is_empty() {
-        return Err(InputError::in_line(number, parse_error.unwrap_or(rows::NEVER_CLOSED)));
-    }
-    let readings = rows.iter().map(|row| Header {
-        separator: row.separator,
-        names: names(row),
-        is_padded: is_padded(row),
-    });
-    Ok(Some(readings.collect()))
-}
-
-/// Returns the column names in a header row. They are trimmed, because people often put a space
-/// after a comma.
-fn names(row: &Row) -> Vec<String> {
-    row.cells.iter().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect()
-}
-
-fn is_padded(header: &Row) -> bool {
-    let mut later = header.cells.iter().skip(1).filter(|cell| !is_blank(cell)).peekable();
-    later.peek().is_some() && later.all(|cell| cell.starts_with(b" "))
 }
 
 #[cfg(test)]

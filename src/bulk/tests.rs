@@ -31,6 +31,10 @@ fn open(input: &[u8], format: Option<Format>) -> Result<DumpReader<'static>, Inp
     DumpReader::open(Box::new(io::Cursor::new(input.to_vec())), format, SheetArgs::default())
 }
 
+fn open_with(input: &[u8], options: SheetArgs) -> Result<DumpReader<'static>, InputError> {
+    DumpReader::open(Box::new(io::Cursor::new(input.to_vec())), None, options)
+}
+
 fn records_of(reader: &mut DumpReader<'_>) -> Vec<Record> {
     reader.map(|input| input.unwrap().record).collect()
 }
@@ -83,7 +87,7 @@ proptest! {
     #[test]
     fn every_dump_loads_byte_for_byte(pairs in pairs()) {
         for format in ALL {
-            let bytes = dump(format, &pairs);
+            let bytes = dump_in(DumpStyle { escapes_formulas: true, ..DumpStyle::default() }, format, &pairs);
             let mut reader = open(&bytes, None).unwrap();
             let first = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
             prop_assert_eq!(detect(first), Some(format));
@@ -102,12 +106,20 @@ proptest! {
         let records = [Record { keyspace, ..pair(cells[0].as_bytes(), cells[1].as_bytes()) }];
         for (format, escapes_formulas) in ALL.into_iter().flat_map(|it| [(it, false), (it, true)]) {
             let bytes = dump_in(DumpStyle { escapes_formulas, ..DumpStyle::default() }, format, &records);
-            prop_assert_eq!(&records_of(&mut open(&bytes, None).unwrap()), &records);
+            let options = SheetArgs { escapes: (!escapes_formulas).then_some(false), ..SheetArgs::default() };
+            prop_assert_eq!(&records_of(&mut open_with(&bytes, options).unwrap()), &records);
             if !escapes_formulas || format == Format::Ndjson {
                 continue;
             }
 
-            let text = String::from_utf8(bytes).unwrap().replace(['\0', '"', ' '], "");
+            // A spreadsheet that splits at commas sees the quotes of a CSV file.
+            let mut is_quoted = false;
+            let hide_comma = |c: char| {
+                is_quoted ^= c == '"' && format == Format::Csv;
+                if is_quoted && c == ',' { 'x' } else { c }
+            };
+            let text: String = str::from_utf8(&bytes).unwrap().chars().map(hide_comma).collect();
+            let text = text.replace(['\0', '"', ' '], "");
             for separators in [",", ";", "\t", ",;", ",\t", ";\t", ",;\t"] {
                 for cell in text.split(|c| separators.contains(c) || c == '\n' || c == '\r') {
                     let is_formula = cell.starts_with(['=', '+', '-', '@', '＝']);
@@ -385,3 +397,5 @@ proptest! {
         prop_assert_eq!(read_in_pieces(&input, key, read_size), read_in_pieces(&input, key, 4096));
     }
 }
+
+mod edited_exports;

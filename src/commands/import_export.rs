@@ -4,3 +4,4 @@ pub(super) mod apply;
 pub(super) mod changes;
 pub(super) mod export;
 pub(super) mod load;
+pub(super) mod loaded_file;

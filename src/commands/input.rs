@@ -1,11 +1,14 @@
 //! Opens the files and pipes that commands read.
 
+use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
+use std::rc::Rc;
 
 use crate::Error;
-use crate::bulk::InputError;
+use crate::bulk::args::FileArgs;
+use crate::bulk::{DumpReader, InputError};
 use crate::cli::{CliResult, CommandError};
 use crate::session::Session;
 use crate::text::charset::Input;
@@ -28,12 +31,75 @@ pub(crate) fn open<'s>(path: &Path, session: &'s Session) -> CliResult<(Input<'s
     Ok((buffered(file, session), size))
 }
 
+/// The input of a command that reads records.
+pub(crate) struct RecordInput<'s> {
+    pub(crate) reader: DumpReader<'s>,
+    pub(crate) size: Option<u64>,
+    /// The file, if it can be read again.
+    pub(crate) file: Option<RegularFile>,
+}
+
+/// Opens a file or pipe that `load` can read.
+pub(crate) fn open_records<'s>(
+    path: &Path,
+    options: &FileArgs,
+    session: &'s Session,
+) -> CliResult<RecordInput<'s>> {
+    let file = RegularFile::open(path, session);
+    let (input, size) = match &file {
+        Some(file) => (file.read(), Some(file.size)),
+        None => open(path, session).map(|(input, size)| (Ok(input), size))?,
+    };
+    Ok(RecordInput { reader: open_reader(input, path, options)?, size, file })
+}
+
+pub(crate) fn open_reader<'i>(
+    input: io::Result<Input<'i>>,
+    path: &Path,
+    options: &FileArgs,
+) -> CliResult<DumpReader<'i>> {
+    let open = |input| DumpReader::open(input, options.format, options.table.clone());
+    input.map_err(InputError::Io).and_then(open).map_err(|why| to_command_error(path, why))
+}
+
 /// An input that is a regular file, and can therefore be read twice.
 pub(crate) struct RegularFile {
     file: File,
     /// The offset at which the input begins. A shell may have read the start of standard input.
     start: u64,
     pub(crate) size: u64,
+    /// The checksum of the bytes of the first pass.
+    checksum: Rc<RefCell<crc32fast::Hasher>>,
+}
+
+/// One pass over a [`RegularFile`]. It fails at its end if the file has lost or changed bytes.
+struct Pass {
+    file: io::Take<File>,
+    /// The size that the file had when it was opened.
+    size: u64,
+    checksum: Rc<RefCell<crc32fast::Hasher>>,
+    /// The checksum of an earlier pass.
+    expected: Option<u32>,
+}
+
+impl Read for Pass {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read(bytes)?;
+        self.checksum.borrow_mut().update(&bytes[..count]);
+        if count > 0 || bytes.is_empty() {
+            return Ok(count);
+        }
+
+        let has_changed = match self.expected {
+            Some(expected) => self.checksum.borrow().clone().finalize() != expected,
+            None => self.file.get_ref().metadata()?.len() < self.size,
+        };
+        if has_changed {
+            let why = "the file was truncated or rewritten while it was read".to_owned();
+            return Err(io::Error::other(CommandError::Corrupt(why)));
+        }
+        Ok(0)
+    }
 }
 
 impl RegularFile {
@@ -49,19 +115,30 @@ impl RegularFile {
             _ => File::open(path).ok()?,
         };
         let size = file.metadata().ok().filter(|meta| meta.is_file())?.len();
-        Some(RegularFile { start: file.stream_position().ok()?, file, size })
+        Some(RegularFile {
+            start: file.stream_position().ok()?,
+            file,
+            size,
+            checksum: Rc::default(),
+        })
     }
 
     /// Returns a reader for the whole input.
     pub(crate) fn read(&self) -> io::Result<Input<'static>> {
-        Ok(Box::new(BufReader::with_capacity(BUFFER_SIZE, self.file.try_clone()?)))
+        let file = self.file.try_clone()?.take(u64::MAX);
+        let checksum = Rc::clone(&self.checksum);
+        let pass = Pass { file, size: self.size, checksum, expected: None };
+        Ok(Box::new(BufReader::with_capacity(BUFFER_SIZE, pass)))
     }
 
     /// Returns a reader for the bytes that were read so far. It omits what has been appended since.
     pub(crate) fn read_again(mut self) -> io::Result<Input<'static>> {
         let size = self.file.stream_position()?.saturating_sub(self.start);
         self.file.seek(SeekFrom::Start(self.start))?;
-        Ok(Box::new(BufReader::with_capacity(BUFFER_SIZE, self.file.take(size))))
+        let expected = Some(self.checksum.take().finalize());
+        let file = self.file.take(size);
+        let pass = Pass { file, size: self.size, checksum: Rc::default(), expected };
+        Ok(Box::new(BufReader::with_capacity(BUFFER_SIZE, pass)))
     }
 }
 
@@ -142,5 +219,40 @@ impl<R: Read + crate::sys::streams::AsStream> Read for LockReleasingReader<'_, R
             }
             is_ready = is_ready_within(&self.input, Duration::from_secs(1));
         }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "a user's file is not part of a store")]
+mod tests {
+    use super::*;
+
+    /// Changes a file before one of its two passes, and returns the status of reading it.
+    fn status_after_change(text: &str, is_checked: bool) -> u8 {
+        let original = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&original, "a\t1\nb\t2\n").unwrap();
+        let file = original.reopen().unwrap();
+        let file = RegularFile { file, start: 0, size: 8, checksum: Rc::default() };
+
+        let mut input = file.read().unwrap();
+        if is_checked {
+            io::copy(&mut input, &mut io::sink()).unwrap();
+            input = file.read_again().unwrap();
+        }
+        std::fs::write(&original, text).unwrap();
+        let read = io::copy(&mut input, &mut io::sink());
+        read.map_or_else(
+            |error| to_command_error(original.path(), InputError::Io(error)).code(),
+            |_| 0,
+        )
+    }
+
+    #[test]
+    fn a_file_may_grow_but_not_shrink_or_change_while_it_is_read() {
+        for is_checked in [false, true] {
+            assert_eq!(status_after_change("a\t1\nb\t2\nc\t3\n", is_checked), 0);
+            assert_eq!(status_after_change("a\t1\nb\t", is_checked), 3);
+        }
+        assert_eq!(status_after_change("a\t1\nb\t9\n", true), 3);
     }
 }

@@ -251,8 +251,8 @@ pub(crate) fn stored_name(name: &str) -> Result<String, String> {
         return Err(format!("the keyspace name \"{}\" is too long", excerpt(name)));
     }
     let name = match name.strip_prefix('#') {
-        Some(number) => format!("lost {number}"),
-        None => name.to_owned(),
+        Some(number) if number.parse::<u32>().is_ok() => format!("lost {number}"),
+        _ => name.to_owned(),
     };
     Keyspace::check_name(&name)?;
     Ok(name)
@@ -301,17 +301,23 @@ pub(crate) enum BatchEnd {
     Refused(u64, String),
 }
 
-/// The result of an input line: the key that an `append` was assigned, or a number, such as the
-/// sum of an `incr`.
-#[derive(Debug)]
+/// The result of an input line: the key that an `append` was assigned, a number such as the sum of an
+/// `incr`, or whether a `put_if_absent` has written.
+#[derive(Debug, Default)]
 pub(crate) struct OperationResult {
     pub line: u64,
     pub key: Option<Vec<u8>>,
     pub number: Option<i64>,
+    pub written: Option<bool>,
 }
 
 impl OperationResult {
+    pub(crate) fn has_kept_key(&self) -> bool {
+        self.written == Some(false)
+    }
+
     pub(crate) fn fields(&self) -> impl Serialize {
-        fields!("result", line: self.line, key: self.key.as_deref().map(ByteString), value: self.number)
+        let OperationResult { line, number: value, written, .. } = *self;
+        fields!("result", line, key: self.key.as_deref().map(ByteString), value, written)
     }
 }

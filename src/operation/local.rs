@@ -79,15 +79,16 @@ fn execute_all(
         let name = &batch.keyspaces()[operation.keyspace];
         let keyspace = &mut keyspaces[operation.keyspace];
         let mut tx = LocalTransaction { tx, name, keyspace, now_ms, ahead_ms };
-        let (key, number) = match execute(&mut tx, operation.words[0], &operation.words[1..]) {
+        let empty = OperationResult { line, ..OperationResult::default() };
+        results.push(match execute(&mut tx, operation.words[0], &operation.words[1..]) {
             Ok(Executed::Done) => continue,
             Ok(Executed::Unmet) => return Ok(BatchEnd::Unmet(line)),
-            Ok(Executed::Key(key)) => (Some(key), None),
-            Ok(Executed::Number(number)) => (None, Some(number)),
+            Ok(Executed::Key(key)) => OperationResult { key: Some(key), ..empty },
+            Ok(Executed::Number(number)) => OperationResult { number: Some(number), ..empty },
+            Ok(Executed::Written(written)) => OperationResult { written: Some(written), ..empty },
             Err(Error::InvalidArgument(why)) => return Ok(BatchEnd::Refused(line, why)),
             Err(other) => return Err(other),
-        };
-        results.push(OperationResult { line, key, number });
+        });
     }
     Ok(BatchEnd::Written(results))
 }

@@ -54,7 +54,7 @@ pub(crate) struct StoreArgs {
     )]
     pub wait: Duration,
     /// Read a cluster member that may lack acknowledged writes, to rescue its data
-    #[arg(long, global = true)]
+    #[arg(long, global = true, help_heading = help::CLUSTER_HEADING)]
     pub allow_stale: bool,
     /// Retain up to SIZE of flushed WALs, for point-in-time recovery and the change feed; 0 retains
     /// none [default: 64M]

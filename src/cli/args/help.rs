@@ -9,9 +9,10 @@ use super::{Program, ProgramArgs};
 use crate::cli::Status;
 use crate::cli::output::terminal::width_of;
 
-/// The heading of the global options for other engines' stores. Few users need these options, so
-/// only the long help of a command that reads such stores describes them.
-pub(crate) const FOREIGN_HEADING: &str = "Options for RocksDB and Pebble stores";
+/// The headings of the options for other engines' stores, and for clusters. Few users need these options,
+/// so only the long help of a command that uses them describes them.
+pub(crate) const FOREIGN_HEADING: &str = "Options for other engines' stores";
+pub(crate) const CLUSTER_HEADING: &str = "Options for a cluster";
 
 /// The examples in each command's help, for all binaries, with one block per command name.
 ///
@@ -33,10 +34,10 @@ pub(crate) fn with_layout(program: Command, traits: &Program, is_long: bool) -> 
         command.help_template(template).mut_args(|option| {
             if option.get_id() == "help" {
                 option.hide_short_help(!is_program)
-            } else if is_foreign(&option) && !is_program {
-                hide_if_irrelevant(option, traits, path).hide_short_help(true)
-            } else if is_foreign(&option) {
+            } else if is_program && option.is_global_set() && is_foreign(&option) {
                 option.hide(true)
+            } else if is_for_few_users(&option) {
+                hide_if_irrelevant(option, traits, path).hide_short_help(true)
             } else if option.is_global_set() && !is_program {
                 // A command's template names its global options, so clap must not list them.
                 option.hide(true)
@@ -49,6 +50,10 @@ pub(crate) fn with_layout(program: Command, traits: &Program, is_long: bool) -> 
 
 fn is_foreign(option: &Arg) -> bool {
     option.get_help_heading() == Some(FOREIGN_HEADING)
+}
+
+fn is_for_few_users(option: &Arg) -> bool {
+    matches!(option.get_help_heading(), Some(FOREIGN_HEADING | CLUSTER_HEADING))
 }
 
 /// Prepares a program and all its commands for manual pages. A page must be complete on its own, so
@@ -100,6 +105,13 @@ fn template(
     is_long: bool,
     width: usize,
 ) -> String {
+    if let Some(text) = traits.short_help
+        && !is_long
+        && !path.contains(' ')
+    {
+        return text.to_owned();
+    }
+
     let mut sections = vec!["{about}".to_owned(), "{usage-heading} {usage}".to_owned()];
     let groups = if path.contains(' ') { Vec::new() } else { (traits.groups)(is_long) };
     if groups.is_empty() {
@@ -133,7 +145,7 @@ fn template(
         let relevant = command.get_arguments().filter(|option| {
             option.is_global_set() && traits.is_relevant(option.get_id().as_str(), path)
         });
-        let listed = relevant.filter(|option| !is_foreign(option) && !option.is_hide_set());
+        let listed = relevant.filter(|option| !is_for_few_users(option) && !option.is_hide_set());
         let names: Vec<_> = listed.filter_map(Arg::get_long).collect();
         let text = format!("--{}; see `{program} --help`", names.join(", --"));
         sections.push(hang(&(heading(command, "Global options") + " "), 2, &text, width));

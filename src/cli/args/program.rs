@@ -20,6 +20,8 @@ pub(crate) trait ProgramArgs: clap::Parser {
 pub(crate) struct Program {
     /// Returns the groups of commands in `--help`, or else in `-h`. A short list of commands has no groups.
     pub groups: fn(is_long: bool) -> Vec<CommandGroup>,
+    /// The whole text of `-h`, for a program whose commands would not fit on a screen.
+    pub short_help: Option<&'static str>,
     /// A sentence below the groups of `-h`.
     pub short_help_note: Option<&'static str>,
     /// The programs that the help names, with their descriptions.
@@ -39,6 +41,7 @@ impl Program {
     /// A program without any special property.
     pub(crate) const PLAIN: Program = Program {
         groups: |_| Vec::new(),
+        short_help: None,
         short_help_note: None,
         other_programs: &[],
         uses: |_, _| true,

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 
 use super::Program;
 use super::hyphens::has_option_form;
@@ -61,6 +61,16 @@ pub(super) fn improve(
         error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
+    if error.kind() == ErrorKind::UnknownArgument
+        && let Some(options) = own_options(program, understood)
+    {
+        let mut tips = match error.remove(ContextKind::Suggested) {
+            Some(ContextValue::StyledStrs(tips)) => tips,
+            _ => Vec::new(),
+        };
+        tips.push(options.into());
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
+    }
     // Clap puts its suggestion into the usage line as well.
     if is_usage_guessed && error.get(ContextKind::SuggestedArg).is_none() {
         error.remove(ContextKind::Usage);
@@ -68,15 +78,25 @@ pub(super) fn improve(
     error
 }
 
-/// Whether a typed word is probably a typo of a name, or a shorter or longer form of it.
+/// Lists the options of the command that `understood` names, apart from the global ones.
+fn own_options(command: &Command, understood: &ArgMatches) -> Option<String> {
+    if let Some((name, understood)) = understood.subcommand() {
+        return own_options(command.find_subcommand(name)?, understood);
+    }
+    let own = command.get_arguments().filter(|it| !it.is_global_set() && !it.is_hide_set());
+    let names: Vec<&str> = own.filter_map(Arg::get_long).collect();
+    let name = command.get_name();
+    (!names.is_empty()).then(|| format!("the options of `{name}` are --{}", names.join(", --")))
+}
+
+/// Whether a typed word is probably a typo of a name, or a shorter form of it.
 fn is_close(typed: &str, name: &str) -> bool {
     let typed = typed.trim_start_matches('-').to_lowercase();
     let name = name.trim_start_matches('-');
-    let typos_max = (typed.len().max(name.len()) + 1) / 4;
+    let typos_max = ((typed.len().max(name.len()) + 1) / 4).min(2);
     // `all` is no short form of `allow-stale`.
     let is_short_form = |rest: &str| rest.starts_with('-') || rest.len() <= 2 * typed.len();
     name.strip_prefix(&typed).is_some_and(is_short_form)
-        || typed.starts_with(name)
         || strsim::osa_distance(&typed, name) <= typos_max
 }
 
@@ -92,8 +112,8 @@ fn may_be_a_key(typed: &str, command: &Command, understood: &ArgMatches) -> bool
     let Some(id) = ids.find(|id| ["key", "keys", "old", "selector"].contains(id)) else {
         return false;
     };
-    let has_key = understood.try_contains_id(id).unwrap_or(false);
-    !has_option_form(typed.as_ref()) || (!typed.starts_with("--") && !has_key)
+    let lacks_key = id != "selector" && !understood.try_contains_id(id).unwrap_or(false);
+    !has_option_form(typed.as_ref()) || (!typed.starts_with("--") && lacks_key)
 }
 
 fn remove_weak_options(error: &mut clap::Error, typed: &str, may_be_a_key: bool) {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 
-use crate::bulk::args::{Format, SheetArgs};
+use crate::bulk::args::{FileArgs, Format};
+use crate::cli::args::help::FOREIGN_HEADING;
 use crate::cli::args::{KeyFilterArgs, RangeArgs};
 use crate::text::parse_duration;
 
@@ -193,7 +194,7 @@ pub(crate) struct ScanArgs {
     #[arg(long)]
     pub reverse: bool,
     /// Also print when each key expires, or a dash if it has no TTL
-    #[arg(long, hide_short_help = true, conflicts_with_all = ["keys_only", "count", "null"])]
+    #[arg(long, hide_short_help = true, conflicts_with_all = ["count", "null"])]
     pub ttl: bool,
     /// Print keys without values
     #[arg(long)]
@@ -214,7 +215,7 @@ pub(crate) struct ScanArgs {
     ///
     /// Indexes, bookkeeping and uncommitted changes are left out. --prefix and --match apply to the
     /// decoded key. On a terminal, --decode chromium selects this view too.
-    #[arg(long, hide_short_help = true, conflicts_with_all = ["from", "to", "ttl"])]
+    #[arg(long, help_heading = FOREIGN_HEADING, conflicts_with_all = ["from", "to", "ttl"])]
     pub records: bool,
 }
 
@@ -255,9 +256,9 @@ pub(crate) struct LoadArgs {
     /// The file to import; `-` is standard input
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// The dump's format [default: detected from its first line]
-    #[arg(long)]
-    pub format: Option<Format>,
+    /// Keep the keys that exist already, and count them
+    #[arg(long, conflicts_with = "sorted")]
+    pub if_absent: bool,
     /// Write the input directly to SSTables, atomically and bypassing the WAL; keys must be in
     /// ascending order
     #[arg(long, conflicts_with_all = ["lenient", "no_sync"])]
@@ -273,7 +274,7 @@ pub(crate) struct LoadArgs {
     #[arg(long)]
     pub no_sync: bool,
     #[command(flatten)]
-    pub table: SheetArgs,
+    pub input: FileArgs,
 }
 
 /// `dump`.

@@ -16,7 +16,7 @@ use crate::inspect::live_files;
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 
-/// The text that `beach` prints if it gets neither a command nor a store. It fits on a screen of 24
+/// The text that `beach` prints for `-h`, and if it gets neither a command nor a store. It fits on a screen of 24
 /// lines, together with the shell's next prompt.
 #[cfg(not(target_family = "wasm"))]
 pub(crate) const FIRST_SCREEN: &str = "\
@@ -73,6 +73,8 @@ const HABITS: &[(&str, &str)] = &[
 impl ProgramArgs for Args {
     const PROGRAM: Program = Program {
         groups,
+        #[cfg(not(target_family = "wasm"))]
+        short_help: Some(FIRST_SCREEN),
         other_programs: OTHER_PROGRAMS,
         uses,
         is_destructive,
@@ -142,10 +144,8 @@ fn tip(error: &clap::Error, _: &str, program: &Command, words: &[OsString]) -> O
     }
 
     let is_surplus = error.kind() == ErrorKind::UnknownArgument && !word.starts_with('-');
-    (is_surplus && is_put).then(|| {
-        "`put` takes a key and a value; name the store with --db DIR, and quote a value with spaces"
-            .to_owned()
-    })
+    (is_surplus && is_put)
+        .then(|| "`put` takes one key and one value, and --db DIR names the store".to_owned())
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::address::{parse_address, parse_address_and_host, parse_advertised, with_host};
 use super::compression::CompressionArgs;
+use crate::cli::args::help::CLUSTER_HEADING;
 use crate::server::Role;
 use crate::text::{parse_duration, parse_size};
 use crate::{Options, cluster};
@@ -67,19 +68,23 @@ pub(crate) struct ServeArgs {
     pub users: Option<PathBuf>,
     /// Run as a cluster member, and listen for the other servers on this address
     #[arg(long, env = "BEACH_PEER_LISTEN", value_name = "ADDRESS", value_parser = parse_address_and_host)]
+    #[arg(help_heading = CLUSTER_HEADING)]
     pub peer_listen: Option<(SocketAddr, Option<String>)>,
     /// The address at which the other servers reach this one, if it differs from --peer-listen, as
     /// in a container with mapped ports
     #[arg(long, env = "BEACH_PEER_ADVERTISE", value_name = "ADDRESS", requires = "peer_listen")]
     #[arg(value_parser = parse_advertised)]
+    #[arg(help_heading = CLUSTER_HEADING)]
     pub peer_advertise: Option<String>,
     /// This server's number, which must never have been used in the cluster; only needed to join
     #[arg(long, env = "BEACH_NODE", value_name = "N", requires = "peer_listen", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(help_heading = CLUSTER_HEADING)]
     pub node: Option<u64>,
     /// Join a cluster through the server with this --peer-listen address; a member ignores it, and
     /// `beach cluster init` creates a cluster
     #[arg(long, env = "BEACH_JOIN", value_name = "ADDRESS", requires = "peer_listen")]
     #[arg(value_parser = |text: &str| Ok::<_, String>(with_host(text)))]
+    #[arg(help_heading = CLUSTER_HEADING)]
     pub join: Option<String>,
     /// Trust peers whose certificate is in FILE or is signed by one in FILE; required if the
     /// cluster spans machines or clients need a password
@@ -90,11 +95,13 @@ pub(crate) struct ServeArgs {
         requires = "peer_listen",
         requires = "tls_cert"
     )]
+    #[arg(help_heading = CLUSTER_HEADING)]
     pub peer_ca: Option<PathBuf>,
     /// The cluster's election timeout, from 100ms to 60s; raise it on all servers if the network is
     /// slow [default: 500ms]
     #[arg(long, env = "BEACH_ELECTION_TIMEOUT", value_name = "TIME", requires = "peer_listen")]
     #[arg(value_parser = |text: &str| parse_duration(text).and_then(cluster::check_election_timeout))]
+    #[arg(help_heading = CLUSTER_HEADING)]
     pub election_timeout: Option<Duration>,
     /// Write the server log to standard error, one line for each event
     #[arg(long, env = "BEACH_LOG", value_name = "FORMAT")]

@@ -206,8 +206,9 @@ pub(crate) enum Verb {
     Explain(ExplainArgs),
     /// Show the store's disk usage, by category or by key prefix
     Du(DuArgs),
-    /// Compare two stores, checkpoints or SSTables; exit with 1 if they differ
+    /// Compare two stores, SSTables or files of records; exit with 1 if they differ
     ///
+    /// A file stands for the store that `load` would make of it, so `diff STORE FILE` previews a load.
     /// Keyspaces are matched by name. If names are not available, as in an SSTable, keyspaces are
     /// matched by number.
     Diff(DiffArgs),
@@ -315,7 +316,7 @@ pub(crate) struct FindArgs {
     /// Find records of a browser's IndexedDB by their decoded keys, and print their values
     ///
     /// On a terminal, --decode chromium selects this view too.
-    #[arg(long)]
+    #[arg(long, help_heading = crate::cli::args::help::FOREIGN_HEADING)]
     pub records: bool,
     #[command(flatten)]
     pub view: crate::cli::args::ViewArgs,
@@ -457,9 +458,9 @@ pub(crate) struct DuArgs {
 /// `diff`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DiffArgs {
-    /// A store's directory, or an SSTable
+    /// A store's directory, an SSTable, or a file that `load` reads; `-` is standard input
     pub a: PathBuf,
-    /// The store or SSTable to compare A with
+    /// The store, SSTable or file to compare A with
     pub b: PathBuf,
     /// Print the operations that turn A into B, for `beach apply`
     #[arg(long)]
@@ -470,6 +471,8 @@ pub(crate) struct DiffArgs {
     pub prefix: Option<OsString>,
     #[command(flatten)]
     pub range: RangeArgs,
+    #[command(flatten)]
+    pub input: crate::bulk::args::FileArgs,
 }
 
 /// The directory that `checkpoint` or `backup` writes to.

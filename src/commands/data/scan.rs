@@ -17,7 +17,7 @@ use crate::session::foreign::ForeignFiles;
 use crate::session::native::{ListedPairs, NativeStore};
 use crate::session::pairs::PairSource;
 use crate::session::{Session, Store};
-use crate::text::expiry;
+use crate::text::{expiry, glob};
 use crate::{Attributes, Cursor, KeyInterval, Listing};
 use level::Level;
 
@@ -37,15 +37,21 @@ pub(crate) fn scan(
     let filter = KeyFilter::new(&args.common, &options.keys)?;
     range::hint_if_empty(&filter.range, out);
     let level = Level::of(&args.common, options)?;
-    let printer = Printer::new(args, options, filter, level);
-    match session.store() {
-        Store::Native(store) => scan_native(store, printer, out),
-        Store::Foreign(files) => scan_foreign(files, printer, out),
+    let mut printer = Printer::new(args, options, filter, level);
+    let scanned = match session.store() {
+        Store::Native(store) => scan_native(store, &mut printer, out),
+        Store::Foreign(files) => scan_foreign(files, &mut printer, out),
+    };
+
+    // `load` must not take the pairs so far for a selection. The scan's own error says more than that of this write.
+    if scanned.is_err() && printer.count > 0 {
+        let _ = out.report(fields!("summary", records: printer.count, complete: false));
     }
+    scanned
 }
 
-fn scan_native(store: NativeStore<'_>, mut printer: Printer<'_>, out: &mut Output) -> CliResult {
-    let Printer { args, options, .. } = printer;
+fn scan_native(store: NativeStore<'_>, printer: &mut Printer<'_>, out: &mut Output) -> CliResult {
+    let Printer { args, options, .. } = *printer;
     RecordView::refuse(args, store, options.records, out)?;
 
     // With a pattern, any number of pairs may come before the last match.
@@ -80,7 +86,7 @@ fn scan_native(store: NativeStore<'_>, mut printer: Printer<'_>, out: &mut Outpu
 fn scan_listing(
     store: NativeStore<'_>,
     listing: Listing<'_>,
-    mut printer: Printer<'_>,
+    printer: &mut Printer<'_>,
     out: &mut Output,
 ) -> CliResult {
     match store.list(listing, RAFT_LOG_KEYS, out)? {
@@ -107,8 +113,8 @@ fn scan_listing(
     printer.end(Status::Done, LeftOut::default(), out)
 }
 
-fn scan_foreign(files: ForeignFiles<'_>, mut printer: Printer<'_>, out: &mut Output) -> CliResult {
-    let Printer { args, options, .. } = printer;
+fn scan_foreign(files: ForeignFiles<'_>, printer: &mut Printer<'_>, out: &mut Output) -> CliResult {
+    let Printer { args, options, .. } = *printer;
     let needs_rows =
         options.ttl || options.keys.range.from.is_some() || options.keys.range.to.is_some();
     if let Some(view) = RecordView::open(args, files, options.records, needs_rows, out)? {
@@ -184,11 +190,15 @@ impl<'a> Printer<'a> {
         let limit = self.options.limit.unwrap_or(u64::MAX);
         let is_listed = self.level.as_ref().is_some_and(|it| it.listed_folder_of(key).is_some());
         if self.count < limit && !is_listed && self.filter.matches(key) {
-            self.count += 1;
             if let Some(folder) = self.level.as_mut().and_then(|level| level.enter(key)) {
-                self.print_folder(folder, out)?;
+                // The previous page of the listing has had a folder that sorts before `--from`.
+                if self.filter.range.from.as_deref().is_none_or(|from| from <= folder) {
+                    self.count += 1;
+                    self.print_folder(folder, out)?;
+                }
                 return Ok(self.count < limit);
             }
+            self.count += 1;
             #[cfg(all(feature = "server", unix))]
             if self.shows_entries && raft_log::print(key, value, out)? {
                 return Ok(self.count < limit);
@@ -253,7 +263,30 @@ impl<'a> Printer<'a> {
         !is_partial && !is_raw
     }
 
-    fn end(self, status: Status, left_out: LeftOut, out: &mut Output) -> CliResult {
+    /// Helps a user who has found nothing, and may have confused a prefix with a pattern.
+    fn hint_at_selection(&self, out: &mut Output) {
+        let keys = &self.options.keys;
+        if let Some(prefix) = &keys.prefix
+            && prefix.as_encoded_bytes().contains(&b'*')
+        {
+            let prefix = prefix.display();
+            out.hint(format_args!(
+                "found no keys with the prefix \"{prefix}\"; for a pattern, use --match"
+            ));
+        } else if let Some(pattern) = &keys.pattern
+            && glob::literal_prefix(pattern.as_encoded_bytes()) == pattern.as_encoded_bytes()
+        {
+            let key = pattern.display();
+            out.hint(format_args!(
+                "found no key \"{key}\"; for a prefix, use --prefix, or end the pattern with *"
+            ));
+        }
+    }
+
+    fn end(&self, status: Status, left_out: LeftOut, out: &mut Output) -> CliResult {
+        if self.count == 0 && self.options.limit != Some(0) {
+            self.hint_at_selection(out);
+        }
         if self.options.count {
             out.line(self.count)?;
         }

@@ -12,7 +12,7 @@ use crate::{KeyInterval, SeqNo};
 
 /// Runs operations in atomic batches.
 pub(crate) fn apply(options: &ApplyArgs, session: &Session, out: &mut Output) -> CliResult {
-    let totals = apply_file(options, /* needs_undo_point */ false, session, out)?;
+    let totals = apply_file(options, Purpose::Apply, session, out)?;
     let status = if totals.unmet > 0 { Status::Negative } else { Status::Done };
     out.end(status, totals)
 }
@@ -26,11 +26,21 @@ pub(crate) struct ApplyTotals {
     unmet: u64,
 }
 
-/// Like [`apply`], but returns the summary instead of printing it. With `needs_undo_point`, the store
-/// keeps the earlier values as it does after a range delete.
+/// The command for which a file is applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Apply,
+    /// `rewind` prints no results. With `needs_undo_point`, the store keeps the earlier values as it does
+    /// after a range delete.
+    Rewind {
+        needs_undo_point: bool,
+    },
+}
+
+/// Like [`apply`], but returns the summary instead of printing it.
 pub(crate) fn apply_file(
     options: &ApplyArgs,
-    needs_undo_point: bool,
+    purpose: Purpose,
     session: &Session,
     out: &mut Output,
 ) -> CliResult<ApplyTotals> {
@@ -38,8 +48,10 @@ pub(crate) fn apply_file(
     let writer = Executor::new(session, session::durability(options.no_sync));
     let batch = writer.new_batch();
     let conditions = Conditions::default();
+    let needs_undo_point = purpose == Purpose::Rewind { needs_undo_point: true };
     let mut applier = Applier {
         options,
+        purpose,
         writer,
         batch,
         conditions,
@@ -48,11 +60,12 @@ pub(crate) fn apply_file(
         operations: 0,
         batches: 0,
         unmet: 0,
+        kept: 0,
     };
 
     let applied = applier.run(input, session, out);
     let has_undo_point = needs_undo_point && !applier.needs_undo_point;
-    let Applier { writer, operations, batches, unmet, .. } = applier;
+    let Applier { writer, operations, batches, unmet, kept, .. } = applier;
     let closed = session.close(writer.ending(applied.is_err(), options.no_sync));
     let seq = applied?;
     closed?;
@@ -61,11 +74,16 @@ pub(crate) fn apply_file(
     let done = plural(operations, "operation");
     let together = plural(batches, "batch");
     out.hint(format_args!("applied {done} in {together}"));
+    if kept > 0 && !options.ack && !out.is_json() {
+        let kept = plural(kept, "existing key");
+        out.hint(format_args!("put_if_absent kept {kept}; --json gives the result of each line"));
+    }
     Ok(ApplyTotals { operations, batches, seq, unmet })
 }
 
 struct Applier<'a> {
     options: &'a ApplyArgs,
+    purpose: Purpose,
     writer: Executor<'a>,
     /// The operations that are not committed yet.
     batch: PendingBatch,
@@ -79,6 +97,8 @@ struct Applier<'a> {
     batches: u64,
     /// The number of batches that were not written because a condition failed.
     unmet: u64,
+    /// The number of `put_if_absent` operations that found their key.
+    kept: u64,
 }
 
 impl Applier<'_> {
@@ -157,14 +177,20 @@ impl Applier<'_> {
         let ack = self.options.ack;
         let is_json = ack || out.is_json();
         match self.writer.commit(self.batch.take(), out)? {
-            BatchEnd::Written(results) => {
+            BatchEnd::Written(mut results) => {
+                if self.purpose != Purpose::Apply {
+                    results.clear();
+                }
+                self.kept += results.iter().filter(|result| result.has_kept_key()).count() as u64;
                 self.operations += count;
                 self.batches += u64::from(count > 0);
                 for result in &results {
-                    match &result.key {
+                    match (&result.key, result.number) {
                         _ if is_json => out.ndjson(result.fields())?,
-                        Some(key) => out.key_line(key)?,
-                        None => out.line(result.number.unwrap_or_default())?,
+                        (Some(key), _) => out.key_line(key)?,
+                        (_, Some(number)) => out.line(number)?,
+                        // Scripts expect one line for each `incr` and `append`, and no other.
+                        (None, None) => {}
                     }
                 }
 

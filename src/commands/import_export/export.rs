@@ -18,6 +18,9 @@ use crate::{Error, Keyspace};
 /// The progress bar moves after this many records.
 const PROGRESS_STEP: u64 = 1000;
 
+/// A spreadsheet turns a cell such as `007` into a number, and only a comparison shows that.
+const EDITING_HINT: &str = "to edit it in a spreadsheet, import all columns as text, and review the result with `beach diff STORE FILE`";
+
 /// Writes the whole store, a keyspace or a range of keys as text.
 pub(crate) fn dump(
     args: &Args,
@@ -80,7 +83,13 @@ impl Export<'_> {
         let destination = Destination::open(path, args.store.dir()?)?;
         let mut exporter = Exporter::start(destination, format, style, out)?;
         match exporter.write_all(source, keyspaces, &filter, out) {
-            Ok(status) => exporter.finish(status == Status::Done, out).map(|()| status),
+            Ok(status) => {
+                exporter.finish(status == Status::Done, out)?;
+                if format == Format::Csv {
+                    out.hint(EDITING_HINT);
+                }
+                Ok(status)
+            }
             Err(failure) => {
                 // The first failure is the one to report, and it may have been a failed write.
                 let _ = exporter.destination.write(out, |stream| exporter.writer.abandon(stream));

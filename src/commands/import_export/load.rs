@@ -4,7 +4,6 @@
 //! stored. A pipe cannot be read twice, so exactly the records before the bad line are stored.
 
 use std::collections::HashMap;
-use std::io;
 
 use crate::bulk::{
     DumpReader, InputError, InputRecord, Operation, Record, RepeatFinder, Repeats, check_sizes,
@@ -13,11 +12,10 @@ use crate::cli::{
     CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields, plural,
 };
 use crate::commands::args::{Args, LoadArgs};
-use crate::commands::input::{self, RegularFile, to_command_error};
+use crate::commands::input::{self, RecordInput, RegularFile, to_command_error};
 use crate::operation::{BatchEnd, PendingBatch, stored_name};
 use crate::session::executor::Executor;
 use crate::session::{self, Ending, IfMissing, Opening, Session};
-use crate::text::charset::Input;
 use crate::text::expiry;
 use crate::{
     Attributes, Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, SERVER_KEYSPACE, StoredKey,
@@ -42,14 +40,12 @@ pub(crate) fn load(
     session: &Session,
     out: &mut Output,
 ) -> CliResult {
-    // The other two modes need no first pass: `--sorted` is atomic, and `--lenient` refuses no line.
-    let needs_check = !options.sorted && !options.lenient;
-    let file = if needs_check { RegularFile::open(&options.file, session) } else { None };
-    let (input, size) = match &file {
-        Some(file) => (file.read(), Some(file.size)),
-        None => input::open(&options.file, session).map(|(input, size)| (Ok(input), size))?,
-    };
-    let reader = open_reader(input, options)?;
+    let RecordInput { reader, size, mut file } =
+        input::open_records(&options.file, &options.input, session)?;
+    // These two modes need no first pass: `--sorted` is atomic, and `--lenient` refuses no line.
+    if options.sorted || options.lenient {
+        file = None;
+    }
     let mut loader = Loader {
         options,
         args,
@@ -59,6 +55,7 @@ pub(crate) fn load(
         signals: ShutdownGuard::begin(),
         repeats: RepeatFinder::new(args.store.dir()?),
         loaded: 0,
+        kept: 0,
         unstored_line: None,
         skipped: Skipped::default(),
     };
@@ -83,40 +80,48 @@ pub(crate) fn load(
         (ended, closed)
     };
 
-    let Loader { loaded: records, unstored_line, skipped, repeats, progress, signals, .. } = loader;
+    let resume = loader.unstored_line.map(|line| loader.reader.resume_advice(line));
+    let Loader { loaded: records, kept, skipped, repeats, progress, signals, .. } = loader;
     drop(progress);
     let ended = signals.check().and(ended);
-    let mut status =
-        ended.map_err(|failure| with_stored_count(failure, records, unstored_line, out))?;
+    let mut status = ended.map_err(|failure| with_stored_count(failure, records, resume, out))?;
     closed?;
 
-    out.hint(format_args!("loaded {}, skipped {skipped}", plural(records, "record")));
+    let kept = options.if_absent.then_some(kept);
+    let kept_text = kept.map(|it| format!(", kept {}", plural(it, "existing key")));
+    let loaded = plural(records, "record") + &kept_text.unwrap_or_default();
+    out.hint(format_args!("loaded {loaded}, skipped {skipped}"));
     let repeats = repeats.finish()?;
-    if let Some(Repeats { count, first_line, replaced_line }) = repeats {
-        out.warn(format_args!(
-            "{} replaced a different row with the same key; the first is in line {first_line}, and replaced the row in line {replaced_line}",
-            plural(count, "row")
-        ));
+    if let Some(repeats) = &repeats {
+        warn_of_repeats(repeats, options.if_absent, out);
         status = status.combine(Status::Losses);
     }
-    let replaced = repeats.map(|it| it.count);
-    out.end(status, fields!(records, skipped: skipped.lines + skipped.objects, replaced))
+    let replaced = repeats.filter(|_| !options.if_absent).map(|it| it.count);
+    out.end(status, fields!(records, kept, skipped: skipped.lines + skipped.objects, replaced))
 }
 
-fn open_reader<'i>(input: io::Result<Input<'i>>, options: &LoadArgs) -> CliResult<DumpReader<'i>> {
-    let open = |input| DumpReader::open(input, options.format, options.table.clone());
-    input.map_err(InputError::Io).and_then(open).map_err(|why| to_command_error(&options.file, why))
+pub(super) fn warn_of_repeats(repeats: &Repeats, keeps_first: bool, out: &mut Output) {
+    let Repeats { count, first_line, replaced_line } = repeats;
+    let rows = plural(*count, "row");
+    if keeps_first {
+        out.warn(format_args!(
+            "left out {rows} with the key of a different row; the first is in line {first_line}, and follows the row in line {replaced_line}"
+        ));
+    } else {
+        out.warn(format_args!(
+            "{rows} replaced a different row with the same key; the first is in line {first_line}, and replaced the row in line {replaced_line}"
+        ));
+    }
 }
 
 /// Appends to an error message how many records were stored, and where the rest of the input begins.
 fn with_stored_count(
     failure: CommandError,
     stored: u64,
-    unstored_line: Option<u64>,
+    resume: Option<String>,
     out: &mut Output,
 ) -> CommandError {
-    let resume =
-        unstored_line.map(|line| format!(", so resume at line {line}")).unwrap_or_default();
+    let resume = resume.unwrap_or_default();
     let end = match stored {
         0 => "nothing was stored".to_owned(),
         1 => format!("1 record was stored{resume}"),
@@ -166,6 +171,8 @@ struct Loader<'a> {
     signals: ShutdownGuard,
     repeats: RepeatFinder,
     loaded: u64,
+    /// The number of records that `--if-absent` has left out.
+    kept: u64,
     /// The line of the first record that was read but is not stored.
     unstored_line: Option<u64>,
     skipped: Skipped,
@@ -174,17 +181,12 @@ struct Loader<'a> {
 impl Loader<'_> {
     /// Writes the records to SSTables, which are added to the store at the end, all or none.
     fn ingest(&mut self, db: &Db) -> CliResult {
-        let mut keyspaces = HashMap::from([(None, session::keyspace(&self.args.store, db)?)]);
+        let mut converter = RecordConverter::new(db, self.args, self.session, db.ahead_ms())?;
         let mut writer = db.ingest_writer()?;
         let mut records = 0;
         while let Some(item) = self.reader.next() {
             self.signals.check()?;
-            let InputRecord { record, ttl, .. } =
-                item.map_err(|why| to_command_error(&self.options.file, why))?;
-            let Record { keyspace, key, value, attributes } = record;
-            session::check_named_keyspace(self.session, keyspace.as_deref())
-                .map_err(|why| to_command_error(&self.options.file, self.reader.error(why)))?;
-
+            let input = item.map_err(|why| to_command_error(&self.options.file, why))?;
             let refused = |error, advice| match error {
                 Error::InvalidArgument(why) => to_command_error(
                     &self.options.file,
@@ -192,15 +194,9 @@ impl Loader<'_> {
                 ),
                 other => other.into(),
             };
-            let key =
-                stored_key(db, &mut keyspaces, keyspace, &key).map_err(|it| refused(it, ""))?;
+            let (key, attributes) = converter.convert(&input).map_err(|it| refused(it, ""))?;
             let advice = "; sort the lines with LC_ALL=C sort, or leave out --sorted";
-            let mut attributes = expiry::to_store_clock(attributes, db.ahead_ms());
-            if let Some(ttl) = ttl {
-                attributes.expires_ms =
-                    Attributes::expiring_after(db.now_ms(), ttl.as_millis()).expires_ms;
-            }
-            let put = writer.put_with(&key, &value, attributes);
+            let put = writer.put_with(&key, &input.record.value, attributes);
             put.map_err(|error| refused(error, advice))?;
 
             records += 1;
@@ -243,7 +239,8 @@ impl Loader<'_> {
         if has_tried_keyspace {
             self.session.close(Ending::Released)?;
         }
-        self.reader = open_reader(file.read_again(), self.options)?;
+        self.reader =
+            input::open_reader(file.read_again(), &self.options.file, &self.options.input)?;
         Ok(())
     }
 
@@ -308,7 +305,9 @@ impl Loader<'_> {
             self.commit_or_fail(batch, writer, out)?;
         }
         self.unstored_line.get_or_insert(self.reader.record_line());
-        let put = Operation::Put(input.record, input.ttl);
+        let operation =
+            if self.options.if_absent { Operation::PutIfAbsent } else { Operation::Put };
+        let put = operation(input.record, input.ttl);
         if let Err(why) = batch.push(self.reader.lines.number(), put) {
             return Ok(Some(self.reader.error(why)));
         }
@@ -329,10 +328,15 @@ impl Loader<'_> {
         out: &mut Output,
     ) -> CliResult<Option<(u64, String)>> {
         let count = batch.count();
-        if let BatchEnd::Refused(line, why) = writer.commit(batch.take(), out)? {
-            return Ok(Some((line, why)));
-        }
-        self.loaded += count;
+        let kept = match writer.commit(batch.take(), out)? {
+            BatchEnd::Refused(line, why) => return Ok(Some((line, why))),
+            BatchEnd::Written(results) => {
+                results.iter().filter(|it| it.has_kept_key()).count() as u64
+            }
+            BatchEnd::Unmet(_) => 0,
+        };
+        self.loaded += count - kept;
+        self.kept += kept;
         self.unstored_line = None;
         self.progress.set(self.reader.lines.position());
         Ok(None)
@@ -402,23 +406,50 @@ fn try_record(
     }
 }
 
-/// Returns the stored key of a record, creating its keyspace if necessary. The keyspace prefix
-/// counts towards the key size limit.
-fn stored_key(
-    db: &Db,
-    keyspaces: &mut HashMap<Option<String>, Keyspace>,
-    name: Option<String>,
-    key: &[u8],
-) -> Result<StoredKey, Error> {
-    let keyspace = match keyspaces.get(&name) {
-        Some(keyspace) => *keyspace,
-        None => {
-            let stored = stored_name(name.as_deref().unwrap_or_default());
-            let keyspace = db.keyspace(&stored.map_err(Error::InvalidArgument)?)?;
-            *keyspaces.entry(name).or_insert(keyspace)
+/// Turns records into the keys and attributes of an open store.
+pub(super) struct RecordConverter<'a> {
+    db: &'a Db,
+    session: &'a Session,
+    keyspaces: HashMap<Option<String>, Keyspace>,
+    /// How far the store's expiry times are ahead of the system clock, in milliseconds.
+    ahead_ms: u64,
+}
+
+impl<'a> RecordConverter<'a> {
+    pub(super) fn new(
+        db: &'a Db,
+        args: &Args,
+        session: &'a Session,
+        ahead_ms: u64,
+    ) -> CliResult<RecordConverter<'a>> {
+        let keyspaces = HashMap::from([(None, session::keyspace(&args.store, db)?)]);
+        Ok(RecordConverter { db, session, keyspaces, ahead_ms })
+    }
+
+    /// Creates the record's keyspace if necessary. Its prefix counts towards the key size limit.
+    pub(super) fn convert(
+        &mut self,
+        input: &InputRecord,
+    ) -> Result<(StoredKey, Attributes), Error> {
+        let Record { keyspace: name, key, attributes, .. } = &input.record;
+        session::check_named_keyspace(self.session, name.as_deref())
+            .map_err(Error::InvalidArgument)?;
+        let keyspace = match self.keyspaces.get(name) {
+            Some(keyspace) => *keyspace,
+            None => {
+                let stored = stored_name(name.as_deref().unwrap_or_default());
+                let keyspace = self.db.keyspace(&stored.map_err(Error::InvalidArgument)?)?;
+                *self.keyspaces.entry(name.clone()).or_insert(keyspace)
+            }
+        };
+        let key = keyspace.key(key);
+        check_sizes(&key.stored(), &[]).map_err(Error::InvalidArgument)?;
+
+        let mut attributes = expiry::to_store_clock(*attributes, self.ahead_ms);
+        if let Some(ttl) = input.ttl {
+            let now_ms = self.db.now_ms() - self.db.ahead_ms() + self.ahead_ms;
+            attributes.expires_ms = Attributes::expiring_after(now_ms, ttl.as_millis()).expires_ms;
         }
-    };
-    let key = keyspace.key(key);
-    check_sizes(&key.stored(), &[]).map_err(Error::InvalidArgument)?;
-    Ok(key)
+        Ok((key, attributes))
+    }
 }

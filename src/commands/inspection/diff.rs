@@ -1,4 +1,4 @@
-//! `diff`: compares two stores or SSTables.
+//! `diff`: compares two stores, SSTables or files of records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -6,11 +6,12 @@ use std::path::Path;
 use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields, range, waiting};
 use crate::commands::args::{Args, DiffArgs};
+use crate::commands::import_export::loaded_file::{self, LoadedFile};
 use crate::commands::inspection::progress::Inspection;
 use crate::foreign::store::settings::ReadSettings;
 use crate::foreign::store::{ForeignStore, dialect_of};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
-use crate::inspect::versions::VersionQuery;
+use crate::inspect::versions::{VersionQuery, Versions};
 use crate::operation::stored_name;
 use crate::session::{Catalog, Session, foreign};
 use crate::text::expiry;
@@ -28,15 +29,34 @@ pub(crate) fn diff(
     }
     let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
     range::hint_if_empty(&range, out);
-    for dir in [&options.a, &options.b] {
-        session.catch_up(dir, out)?;
+    let paths = [&options.a, &options.b];
+    let has_records = paths.map(|path| loaded_file::has_records(path));
+    if has_records == [false; 2]
+        && (options.input.format.is_some() || options.input.table.is_given())
+    {
+        let what = "an option describes a file of records, but neither A nor B is such a file";
+        return Err(CommandError::Usage(what.to_owned()));
     }
-    let is_foreign = [&options.a, &options.b].map(|path| dialect_of(&OsVfs, path).is_some());
+    let is_foreign = [0, 1].map(|at| !has_records[at] && dialect_of(&OsVfs, paths[at]).is_some());
     if options.a.is_dir() && options.b.is_dir() && is_foreign == [false; 2] {
         session.warn_of_merge_options(out);
     }
 
-    let mut catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
+    let mut catalogs = [Catalog::default(), Catalog::default()];
+    for at in (0..2).filter(|at| !has_records[*at]) {
+        session.catch_up(paths[at], out)?;
+        catalogs[at] = Catalog::load(paths[at])?;
+    }
+    let mut file_status = Status::Done;
+    let mut file_views = [None, None];
+    for at in (0..2).filter(|at| has_records[*at]) {
+        let ahead_ms = catalogs[1 - at].ahead_ms;
+        let file = LoadedFile::of(paths[at], &options.input, ahead_ms, args, session, out)?;
+        catalogs[at] = file.catalog;
+        file_views[at] = Some(file.view);
+        file_status = file_status.combine(file.status);
+    }
+
     Catalog::check_keyspace(session, &catalogs.each_ref(), out)?;
     let mut selected = args.store.keyspace.clone();
     if is_foreign[0] != is_foreign[1] {
@@ -71,12 +91,11 @@ pub(crate) fn diff(
                 Some(keyspaces) => range::in_keyspace(keyspaces[at], range.clone()),
                 None => range.clone(),
             };
-            match &opened[at] {
-                Some(store) => {
-                    let query = VersionQuery { range, values: true, dead_files: false, now_ms };
-                    store.versions(query)
-                }
-                None => waiting::retry_while_moved(|| side(&OsVfs, path, &range, now_ms)),
+            let query = VersionQuery { range, values: true, dead_files: false, now_ms };
+            match (&opened[at], &file_views[at]) {
+                (Some(store), _) => store.versions(query),
+                (_, Some(view)) => Versions::of_store(&OsVfs, view, query),
+                _ => waiting::retry_while_moved(|| side(&OsVfs, path, &query.range, now_ms)),
             }
         };
         let sides = (side(0, &options.a)?, side(1, &options.b)?);
@@ -89,7 +108,7 @@ pub(crate) fn diff(
     foreign::warn_of_values(&settings, out);
     out.summary(totals)?;
     let answer = if totals.is_equal() { Status::Done } else { Status::Negative };
-    let status = inspection.end().combine(answer);
+    let status = inspection.end().combine(answer).combine(file_status);
     Ok(status.combine(foreign::warn_left_out(totals.left_out, out)?))
 }
 

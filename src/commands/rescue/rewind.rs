@@ -12,7 +12,7 @@ use crate::cli::{
     waiting,
 };
 use crate::commands::args::{ApplyArgs, Args, RewindArgs};
-use crate::commands::import_export::apply::apply_file;
+use crate::commands::import_export::apply::{Purpose, apply_file};
 use crate::commands::inspection::progress::Inspection;
 use crate::commands::rescue::undo_file::{self, UndoFile, UndoId, UndoWriter};
 use crate::commands::rescue::unknown_keys::{self, RewindListing};
@@ -130,8 +130,9 @@ fn save_and_apply(
     // hundred such rewinds would otherwise end the undo point of the delete that it is reversing.
     let needs_undo_point = comparison.replaces_values && options.key.is_none();
     // The operations name their keyspace, which `--in` may have selected by its number.
-    let applied =
-        session.in_keyspace(None, |session| apply_file(&apply, needs_undo_point, session, out));
+    let applied = session.in_keyspace(None, |session| {
+        apply_file(&apply, Purpose::Rewind { needs_undo_point }, session, out)
+    });
     if let Err(error) = applied {
         let path = apply.file.display();
         let moment = options.to.map(|time| format!(" with --to-time {}", utc(time.ms)));

@@ -53,6 +53,7 @@ pub(crate) struct TableArgs {
     pub hex: bool,
     /// Print only the readable part of truncated and corrupt blocks (LevelDB, RocksDB and Pebble)
     #[arg(long, conflicts_with_all = ["entries", "layout", "block", "pretty", "physical"])]
+    #[arg(help_heading = crate::cli::args::help::FOREIGN_HEADING)]
     pub unverified: bool,
     #[command(flatten)]
     pub common: Common,

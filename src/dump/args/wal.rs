@@ -71,6 +71,7 @@ pub(crate) struct WalArgs {
     /// Print only the readable part of truncated and corrupt records (LevelDB, RocksDB and Pebble)
     #[arg(long, conflicts_with_all = ["ops", "pretty", "physical", "key", "follow", "tail"])]
     #[arg(conflicts_with_all = ["since", "until", "from_seq", "to_seq", "op", "last", "stats"])]
+    #[arg(help_heading = crate::cli::args::help::FOREIGN_HEADING)]
     pub unverified: bool,
     #[command(subcommand)]
     pub verb: Option<WalVerb>,

@@ -3,6 +3,7 @@
 use super::*;
 use crate::operation::{BatchTransaction, Executed, Keys, execute};
 use crate::server::batch::failure::{Failure, FailureKind};
+use crate::server::batch::{KEPT, WRITTEN};
 use crate::server::limits::PAIR_SIZE;
 use crate::text::expiry;
 use crate::{Error, Listing};
@@ -51,6 +52,9 @@ fn apply(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         Ok(Executed::Unmet) => refuse(UNMET),
         Ok(Executed::Key(key)) => call.reply.bulk(key).finish(),
         Ok(Executed::Number(number)) => call.reply.integer(number).finish(),
+        Ok(Executed::Written(is_written)) => {
+            call.reply.simple(if is_written { WRITTEN } else { KEPT }).finish()
+        }
         Err(RequestError::Store(Error::InvalidArgument(why))) => Err(RequestError::plain(why)),
         Err(other) => Err(other),
     }

@@ -66,7 +66,10 @@ fn commands_are_grouped_and_the_other_programs_are_named() {
     let groups = ["\nData:\n  put ", "\nImport and export:", "\nInspect:", "\nBack up and repair:"];
     let programs =
         ["\n  beach-walDump", "\n  beach-sstDump", "\n  beach-manifest", "\n  beach-crash"];
-    assert_in_order(&help("beach --help"), &[&groups[..], &["\nLearn:"], &programs].concat());
+    assert_in_order(
+        &help("beach --help"),
+        &[&groups[..], &["\nBuild a tree:\n  flush ", "\nLearn:"], &programs].concat(),
+    );
     let crash = ["\nTests:\n  run ", "\n  power ", "\nCampaigns that test the engine:\n  faults "];
     assert_in_order(&help("beach-crash --help"), &crash);
     let short = help("beach-crash -h");
@@ -149,7 +152,7 @@ fn beach_without_a_command_or_a_store_prints_one_screen() {
 #[test]
 fn only_the_long_help_of_a_reading_command_describes_the_options_for_rocksdb() {
     for option in ["--merge-operator", "--merge-delimiter", "--trust-comparator"] {
-        assert_in_order(&help("beach scan --help"), &["for RocksDB and Pebble stores:", option]);
+        assert_in_order(&help("beach scan --help"), &["for other engines' stores:", option]);
         for line in ["beach --help", "beach -h", "beach scan -h", "beach put --help"] {
             assert!(!help(line).contains(option), "{line}: {option}");
         }
@@ -166,4 +169,44 @@ fn the_guesses_of_a_newcomer_lead_to_the_right_command() {
 
     place.run(["flush"]).expect(0);
     assert!(place.run(["lsm"]).expect(0).text().contains("\nof raw: file bytes per byte"));
+}
+
+#[test]
+fn the_short_help_of_a_program_fits_thirty_lines() {
+    for (program, first_use) in [("beach", "put KEY VALUE"), ("beach-crash", "  run ")] {
+        let text = output(&[program, "-h"], "80");
+        assert!(text.lines().count() <= 30, "{text}");
+        assert!(text.lines().take(8).any(|line| line.contains(first_use)), "{text}");
+    }
+}
+
+#[test]
+fn the_options_for_few_users_stand_last_and_only_in_the_long_help() {
+    let mut cases = vec![("scan", "--records"), ("find", "--records"), ("diff", "--allow-stale")];
+    if cfg!(feature = "server") {
+        cases.push(("serve", "--peer-advertise <"));
+    }
+    for (command, option) in cases {
+        assert!(!help(&format!("beach {command} -h")).contains(option), "{command}");
+        let text = help(&format!("beach {command} --help"));
+        let (_, last) = text.split_once("\nOptions for ").expect("a heading");
+        assert!(last.contains(option) && !last.contains("CSV, TSV and JSON"), "{text}");
+    }
+}
+
+#[test]
+fn a_wrong_guess_gets_the_commands_own_options_and_no_misleading_tip() {
+    let place = crate::support::TestDir::new();
+    for (line, wanted, unwanted) in [
+        ("put a b --nx", "--if-absent", "--db"),
+        ("set k v EX 60", "--ttl", "quote"),
+        ("scan -n 1", "--limit", "-- -n"),
+        ("list -k", "--keys-only", "-- -k"),
+        ("flushall", "flushall", "'flush'"),
+        ("compaction", "compaction", "completions"),
+    ] {
+        let err = place.run(line.split(' ')).expect(2).err;
+        let tips = err.split("Usage:").next().unwrap_or_default();
+        assert!(tips.contains(wanted) && !tips.contains(unwanted), "{err}");
+    }
 }

@@ -184,6 +184,8 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["del", "a"], "");
     run(&["del", "a", "--if-equals", "1"], "");
     run(&["checkpoint", place.path("copy").to_str().expect("text")], "");
+    run(&["apply"], r#"{"op":"put_if_absent","key":"new","value":""}"#);
+    run(&["load", "--if-absent"], "new\t1\n");
     run(&["checkpoint", place.path("past").to_str().expect("text"), "--to-seq", "1"], "");
     let [backups, restored] = ["backups", "restored"].map(|name| place.path(name));
     let backups = backups.to_str().expect("text");

@@ -4,5 +4,6 @@ mod delete;
 mod folders;
 mod keyspaces;
 mod kv;
+mod listing_hints;
 pub(crate) mod scan;
 mod scripting;

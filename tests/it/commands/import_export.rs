@@ -6,5 +6,6 @@ mod export_file;
 mod import;
 mod incomplete;
 mod oversized;
+mod preview;
 mod refused_load;
 mod round_trip;

@@ -1,5 +1,6 @@
 //! A refused `load` stores nothing of a regular file, and exactly the earlier records of a pipe.
 
+use crate::commands::{prepared, shell};
 use crate::support::process::Command;
 use crate::support::{RunResult, TestDir};
 
@@ -90,4 +91,36 @@ fn a_csv_export_that_met_corruption_ends_with_a_row_that_is_refused() {
     RunResult::of(copy.beach().arg("load").arg(&file)).expect(3).stderr_has("is incomplete");
     RunResult::of(copy.beach().args(["load", "--key", "key"]).arg(&file)).expect(2);
     assert!(!copy.db().exists());
+}
+
+#[test]
+fn the_advised_command_resumes_a_file_with_a_header() {
+    let place = TestDir::new();
+    let rows = valid_rows().replace('\t', ",");
+    place.file("rows.csv", format!("Our prices\n\nid,price\n{rows},no key\nz,v\n"));
+    let load = "beach load --key id --value price";
+    let failed = shell(&place, &format!("cat rows.csv | {load}")).expect(2);
+    let (_, resume) = failed.err.split_once("through: ").expect("a command");
+
+    let script = format!("sed s/^,/y,/ rows.csv | {} | {load}; beach scan --count", resume.trim());
+    shell(&place, &script).expect(0).prints("2502\n").stderr_has("loaded 2 records");
+}
+
+#[test]
+fn the_output_of_a_failed_scan_is_refused_but_a_selection_loads() {
+    let place = prepared(
+        "beach load --sorted rows
+        beach scan --json | head -n 2 | beach --db first load
+        printf sandsand | dd of=$(ls s/*.sst) bs=1 seek=30000 conv=notrunc",
+    );
+    shell(&place, "beach scan --json | beach --db copy load").expect(3).stderr_has("incomplete");
+}
+
+#[test]
+fn a_keyspace_name_with_a_hash_sign_is_refused_unless_it_is_a_number() {
+    let place = TestDir::new();
+    let record = |name: &str| format!(r#"{{"keyspace":"{name}","key":"a","value":"1"}}"#);
+    place.feed(&["load"], record("#general")).expect(2);
+    place.feed(&["load"], record("#7")).expect(0);
+    place.run(["--in", "lost 7", "get", "a"]).expect(0);
 }

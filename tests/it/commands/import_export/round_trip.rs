@@ -50,10 +50,11 @@ fn any_pairs_survive_every_export_and_load() {
         let expected = source.run(["scan", "--enc", "hex"]).expect(0);
         assert_eq!(expected.text().lines().count(), pairs.len());
 
-        let formats = ["ndjson", "tsv", "csv", "csv --bom", "csv --escapes=no", "tsv --escapes=no"];
+        let formats = ["ndjson", "tsv", "csv", "csv --bom", "tsv --escapes=no"];
         let dumps = formats.map(|format| (format!("dump --format {format}"), "load"));
         let others = [
             ("dump --format csv", "load --key key --value value"),
+            ("dump --format csv --escapes=no", "load --escapes=no"),
             ("scan --json", "load"),
             ("scan", "load --escapes=yes"),
         ];
