@@ -33,7 +33,9 @@ fn a_first_guess_gets_a_right_tip_or_none() {
     ] {
         let result = shell(&place, &format!("{command} 2>&1")).expect(2);
         let text = result.text();
-        let line = text.lines().find(|line| line.contains("tip:"));
+        // A list of the command's options is no guess.
+        let mut tips = text.lines().filter(|line| line.contains("tip:"));
+        let line = tips.find(|line| !line.contains("tip: the options of"));
         assert_eq!(line.is_some(), tip.is_some(), "{command}: {text}");
         assert!(line.unwrap_or_default().contains(tip.unwrap_or_default()), "{command}: {text}");
         assert!(!text.contains("--db verify"), "{text}");

@@ -91,9 +91,9 @@ fn a_dump_escapes_formulas_unless_it_is_told_not_to() {
     for cells in ["\n'=key,-5,", ",'+49 30 1234,", ",''=1,"] {
         assert!(escaped.text().contains(cells), "{}", escaped.text());
     }
-    for dump in [plain, escaped] {
+    for (dump, load) in [(plain, &["load", "-", "--escapes=no"][..]), (escaped, &["load", "-"])] {
         let copy = TestDir::new();
-        copy.feed(&["load", "-"], dump.bytes).expect(0);
+        copy.feed(load, dump.bytes).expect(0);
         copy.run(["scan"]).expect(0).prints(place.run(["scan"]).bytes);
     }
 }

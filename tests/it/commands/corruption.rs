@@ -66,9 +66,9 @@ fn a_flipped_bit_in_a_table_fails_only_reads_of_that_block() {
     let cut = place.run(["dump"]);
     TestDir::new().feed(&["load", "-"], &cut.bytes).expect(3);
 
-    // JSON output has no summary, which marks it as truncated.
+    // The summary marks the JSON output as truncated.
     let json = place.run(["scan", "--json"]).expect(3);
-    assert!(!json.text().contains("\"summary\""));
+    assert_eq!(json.objects().last().expect("a summary")["complete"], false);
 
     // A reverse scan also prints the keys up to the corrupt block.
     let reverse = place.run(["scan", "--reverse", "--keys-only"]).expect(3);

@@ -159,7 +159,7 @@ impl<'a> TextView<'a> {
         };
         print("corrupt", format!("{} in {files}", plural(corrupt().count() as u64, "place")))?;
         print("data", losses_text(plan))?;
-        if !plan.losses.is_empty() && self.options.with.is_empty() {
+        if copy.is_none() && !plan.losses.is_empty() && self.options.with.is_empty() {
             print(
                 "backups",
                 "a backup or a checkpoint could reduce the losses; add --with DIR".to_owned(),

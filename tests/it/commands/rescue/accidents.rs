@@ -348,7 +348,8 @@ fn a_repair_replaces_its_unfinished_copy_but_never_its_source() {
         "beach load rows; beach flush; cp -R s saved; rm saved/CURRENT saved/*.old; touch saved/CHECKPOINT.tmp
         beach put later 1",
     );
-    shell(&place, "beach repair saved -o saved/.").expect(2).stderr_has("the store itself");
+    shell(&place, "beach repair s -o s/.").expect(2).stderr_has("the store itself");
+    shell(&place, "beach repair saved -o saved/.").expect(5).stderr_has("repeat the command");
     shell(&place, "ls saved/*.sst; beach repair -o saved; beach diff s saved").expect(0);
 }
 

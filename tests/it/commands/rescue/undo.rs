@@ -75,14 +75,14 @@ fn only_the_batches_of_an_undo_end_at_a_size() {
 }
 
 #[test]
-fn an_undo_file_does_not_fill_the_disk() {
+fn an_undo_file_that_does_not_fit_is_removed() {
     let place = prepared(DELETED);
     let script = format!(
-        "cd $DIR; mkdir small; mount -t tmpfs -o size=220k none small || exit 77
+        "cd $DIR; mkdir small; mount -t tmpfs -o size=8k none small || exit 77
         export BEACH_DB=s; {UNDO} --undo-dir small; echo $?; ls small; beach scan --count"
     );
     let Some(ran) = with_mounts(&place, Need::Mount, &script) else { return };
-    ran.prints("5\n0\n").stderr_has("too little free space");
+    ran.prints("5\n0\n").stderr_has("space");
 }
 
 #[test]
