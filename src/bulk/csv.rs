@@ -35,27 +35,27 @@ const EMPTY_KEY: &str = "(empty)";
 /// How to read an apostrophe before a formula.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Apostrophes {
-    AreEscapes,
-    AreText,
+    Escapes,
+    Text,
     /// The file may be an export that has lost [`ESCAPE_COLUMN`], which looks empty.
-    AreRefused,
+    Refused,
 }
 
 impl Apostrophes {
     /// `escapes` is the option `--escapes`.
     pub(super) fn of(escapes: Option<bool>) -> Apostrophes {
         match escapes {
-            Some(true) => Apostrophes::AreEscapes,
-            Some(false) => Apostrophes::AreText,
-            None => Apostrophes::AreRefused,
+            Some(true) => Apostrophes::Escapes,
+            Some(false) => Apostrophes::Text,
+            None => Apostrophes::Refused,
         }
     }
 
     pub(super) fn resolve(self, cell: &mut Vec<u8>, separator: u8) -> Result<(), String> {
-        if self == Apostrophes::AreText || !formulas::has_apostrophes(cell) {
+        if self == Apostrophes::Text || !formulas::has_apostrophes(cell) {
             return Ok(());
         }
-        if self == Apostrophes::AreEscapes {
+        if self == Apostrophes::Escapes {
             *cell = formulas::without_apostrophes(std::mem::take(cell));
             return Ok(());
         }
@@ -137,9 +137,9 @@ impl Columns {
 
         let mut apostrophes = Apostrophes::of(options.escapes);
         if names.contains(&ESCAPE_COLUMN) {
-            apostrophes = Apostrophes::AreEscapes;
+            apostrophes = Apostrophes::Escapes;
         } else if names.contains(&"t") {
-            apostrophes = Apostrophes::AreText;
+            apostrophes = Apostrophes::Text;
         }
         Ok(Some(Columns { names, header: header.clone(), apostrophes, ignores_others }))
     }

@@ -36,6 +36,7 @@ pub(crate) const SETTINGS_TEMP: &str = "SETTINGS.tmp";
 pub const CLUSTER_LOG: &str = "raft";
 
 /// The Unix socket of the server that has the store open.
+#[cfg(all(feature = "server", unix))]
 pub(crate) const SOCKET: &str = "SOCKET";
 
 /// The directory into which a cluster server receives a Raft snapshot.
