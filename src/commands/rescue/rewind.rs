@@ -137,7 +137,7 @@ fn save_and_apply(
         let path = apply.file.display();
         let moment = options.to.map(|time| format!(" with --to-time {}", utc(time.ms)));
         out.warn(format_args!(
-            "the undo is saved in {path}; repeat this command{} to finish it, and if the disk is full, add --undo-dir with a directory on another disk",
+            "the undo is saved in {path}, and no longer needs the history; repeat this command{} to finish it, and if the disk is full, add --undo-dir with a directory on another disk",
             moment.unwrap_or_default()
         ));
         return Err(error);

@@ -124,6 +124,14 @@ fn a_delete_ends_the_history_only_on_a_disk_that_is_really_full() {
     ]);
 }
 
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn an_undo_that_a_nearly_full_server_refuses_survives_an_erasure() {
+    let command = r#"retry describes_history; saved="$undo --undo-dir other"
+        ! eval "$saved" && beach compact --erase-history && rm disk/filler && retry eval "$saved""#;
+    check(&[(Served, ALL, 8_000, command, 0, "no longer needs the history", 192)]);
+}
+
 /// The check runs beside a server, and must write nothing.
 #[test]
 #[cfg(feature = "server")]
@@ -141,6 +149,24 @@ fn the_health_check_of_the_container_writes_nothing() {
     );
     let ran = crate::commands::shell(&TestDir::new(), &script).expect(0);
     assert_eq!(ran.objects().last().expect("a summary")["last_seq"], 1);
+}
+
+/// A quarter of the disk is reserved for root, and the filler takes all other space.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn the_room_of_root_includes_the_reserved_blocks_of_ext4() {
+    let script = r#"cd "$DIR"; mkdir disk; truncate -s 64M image
+        mkfs.ext4 -q -m 25 image && mount -o loop image disk || exit 77
+        export BEACH_DB=disk/s
+        head -c 1000000 /dev/urandom | beach put a --value-file -
+        fallocate -l $(df -B 1 --output=avail disk | tail -n 1) disk/filler
+        beach -q backup disk/fits; echo $?
+        fallocate -l $((($(stat -f -c '%f * %S' disk)) - 2000000)) disk/second-filler
+        beach -q backup disk/does-not-fit; echo $?"#;
+    if let Some(ran) = with_mounts(&TestDir::new(), Need::DiskImages, script) {
+        assert!(ran.text().ends_with("0\n5\n"), "{}{}", ran.text(), ran.err);
+        ran.stderr_has("can spare only");
+    }
 }
 
 /// The WAL has 4 MiB of equal bytes.
