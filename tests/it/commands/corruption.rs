@@ -68,7 +68,7 @@ fn a_flipped_bit_in_a_table_fails_only_reads_of_that_block() {
 
     // The summary marks the JSON output as truncated.
     let json = place.run(["scan", "--json"]).expect(3);
-    assert_eq!(json.objects().last().expect("a summary")["complete"], false);
+    assert!(json.text().ends_with("\"complete\":false}\n"), "{}", json.text());
 
     // A reverse scan also prints the keys up to the corrupt block.
     let reverse = place.run(["scan", "--reverse", "--keys-only"]).expect(3);

@@ -163,7 +163,8 @@ fn a_corrupt_block_is_reported_and_the_rest_is_found() {
     let (first, last) = (bytes(&findings[0], "first"), bytes(&findings[0], "last"));
     let (found, all) = (ran.of_kind("found"), whole.of_kind("found"));
     // A retained WAL may still have the versions of the corrupt block.
-    let counted = |all: &[Value]| all.iter().filter(|it| it["dead"] != "old_log").count();
+    let counted =
+        |all: &[Value]| all.iter().filter(|it| !file_name(it).ends_with(".wal.old")).count();
     assert!(counted(&found) < counted(&all) && !found.is_empty());
     for version in all.iter().filter(|version| !locations(&found).contains(&location(version))) {
         let key = bytes(version, "key");
