@@ -307,10 +307,12 @@ impl ModelledStore {
             Ok(())
         });
         let (_, totals) = made.expect("a checkpoint");
-        assert!(totals.seq == at || self.lookalikes.contains(&at), "{totals:?}");
+        let went_back = self.lookalikes.contains(&at) && totals.seq_max < at;
+        let at = if went_back { totals.seq } else { at };
+        assert!((totals.seq..=totals.seq_max).contains(&at), "{at}: {totals:?}");
 
         let copy = self.options.clone().open_read_only(target).expect("a copy");
-        let (_, then) = self.states.range(..=totals.seq).next_back().expect("a state");
+        let (_, then) = self.states.range(..=at).next_back().expect("a state");
         let (_, now) = self.last();
         let mut count = 0;
         for key in (0..KEYS + 2).map(key) {

@@ -356,8 +356,8 @@ run put late 3
 run get late
 "#;
 
-/// The disk fills up while the server runs. Retained WALs are deleted and puts are refused, while
-/// reads and deletes still work. Once there is space again, puts succeed without intervention.
+/// The disk fills up while the server runs. Puts are refused, so no write fails and the retained WAL stays.
+/// Reads and deletes still work. Once there is space again, puts succeed without intervention.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_full_disk_is_survived() {
@@ -370,7 +370,7 @@ fn a_full_disk_is_survived() {
     command.env("BEACH", env!("CARGO_BIN_EXE_beach")).env("DIR", home.path());
     let output = command.output().expect("the shell runs");
     let said = String::from_utf8_lossy(&output.stdout);
-    let wanted = "0 put early\n1\n5 put late\nand why\n0\n0 get early\n0 del early\n1 get early\n0 put late\n0 get late\n";
+    let wanted = "0 put early\n1\n5 put late\nand why\n1\n0 get early\n0 del early\n1 get early\n0 put late\n0 get late\n";
     assert_eq!(said, wanted, "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -33,7 +33,7 @@ fn a_rewind_reports_the_keys_that_were_freed_on_a_full_disk_as_unknown() -> Resu
 }
 
 /// Fills the store with `beach put`, deletes everything, and writes half as much again. With
-/// `SERVE`, a server holds the store.
+/// `SERVE`, a server holds the store. It stops before the disk is really full, so the delete keeps its undo.
 const SCRIPT: &str = r#"
 beach() { "$BEACH" -q --db "$STORE" "$@"; }
 put() { head -c 400000 /dev/urandom | beach put "$1" --value-file - 2>/dev/null; }
@@ -47,6 +47,7 @@ count=0
 while put "old:$count"; do count=$((count + 1)); done
 [ "$count" -ge 15 ] || exit 11
 beach del --prefix old: || exit 12
+[ "$SERVE" = no ] || beach compact --erase-history > /dev/null || exit 12
 for number in $(seq 12); do
     tries=0
     until put "new:$number"; do

@@ -121,7 +121,7 @@ impl Generator {
             let applies =
                 |it: &&Parameter| listed.split([' ', ',', ';']).any(|word| word == it.name);
             // The options for other engines' stores come last.
-            let own = parameters(help.split("Options for RocksDB").next().unwrap_or_default());
+            let own = parameters(help.split("Options for other").next().unwrap_or_default());
             commands.push(Definition {
                 name: name.to_owned(),
                 own: own.into_iter().filter(is_wanted).collect(),
