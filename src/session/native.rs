@@ -49,11 +49,9 @@ impl<'s> NativeStore<'s> {
         }
 
         self.session.catch_up(self.session.dir()?, out)?;
-        let mut options = Options::new();
-        if keys.len() <= FEW_KEYS {
-            options = single_pass_options();
-            options.pins_tables = false;
-        }
+        let has_many_keys = keys.len() > FEW_KEYS;
+        let mut options = if has_many_keys { Options::new() } else { single_pass_options() };
+        options.pins_tables = has_many_keys;
         let mut sorted = keys.clone();
         sorted.sort_unstable();
         let plan = ReadPlan { keys: &sorted, listing: None };

@@ -44,6 +44,21 @@ fn a_loop_of_unsynced_puts_does_not_grow_the_wal_forever() {
     place.run(["scan", "--count"]).expect(0).prints("30\n");
 }
 
+/// A short read needs little memory, so it does not look up the limit of its control group.
+#[test]
+fn a_short_read_opens_no_file_of_the_control_group() {
+    if !has(Need::Strace, "strace -f -o /dev/null true") {
+        return;
+    }
+    let place = TestDir::with(&[("a", "1")]);
+    for words in ["get a", "exists a", "ttl a", "scan --limit 20"] {
+        let mut command = Command::new("strace");
+        command.args(["-f", "-e", "trace=openat", BEACH, "--db"]).arg(place.db());
+        let trace = RunResult::of(command.args(words.split(' '))).expect(0).err;
+        assert!(trace.contains("CURRENT") && !trace.contains("cgroup"), "{words}: {trace}");
+    }
+}
+
 /// Counts system calls with `strace`. A put to an existing store makes one fsync, or none with
 /// `--no-sync`. A reader neither syncs nor writes.
 #[test]
