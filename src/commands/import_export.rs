@@ -2,6 +2,7 @@
 
 pub(super) mod apply;
 pub(super) mod changes;
+mod commit_thread;
 pub(super) mod export;
 pub(super) mod load;
 pub(super) mod loaded_file;

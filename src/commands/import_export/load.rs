@@ -2,9 +2,13 @@
 //!
 //! A refused input leaves a known state. A regular file is checked in a first pass, so nothing of it is
 //! stored. A pipe cannot be read twice, so exactly the records before the bad line are stored.
+//!
+//! A second thread commits the batches of a checked file. A pipe has none, because a pause in its input
+//! closes the store.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 
+use super::commit_thread::CommitThread;
 use crate::bulk::{
     DumpReader, InputError, InputRecord, Operation, Record, RepeatFinder, Repeats, check_sizes,
 };
@@ -25,6 +29,9 @@ use crate::{
 const BATCH_COUNT: u64 = 1000;
 /// A batch is also written when it reaches this size in bytes.
 const BATCH_SIZE: usize = 4 << 20;
+
+/// The second thread has at most this many batches while the next one is parsed.
+const SENT_COUNT_MAX: usize = 2;
 
 /// A store may reject a key above this size, depending on its keyspace and on whether a server is
 /// running.
@@ -57,6 +64,9 @@ pub(crate) fn load(
         loaded: 0,
         kept: 0,
         unstored_line: None,
+        is_checked: false,
+        commit_thread: None,
+        sent: VecDeque::new(),
         skipped: Skipped::default(),
     };
 
@@ -73,6 +83,7 @@ pub(crate) fn load(
         let mut writer = Executor::new(session, Durability::Buffered);
         let checked = file.map_or(Ok(()), |file| loader.check_file(file, &mut writer, out));
         let ended = checked.and_then(|()| loader.write_batches(&mut writer, out));
+        let ended = loader.stop_commit_thread().and(ended);
         if ended.is_ok() {
             writer.settle_at_close();
         }
@@ -175,7 +186,17 @@ struct Loader<'a> {
     kept: u64,
     /// The line of the first record that was read but is not stored.
     unstored_line: Option<u64>,
+    /// Whether a first pass has accepted the whole input.
+    is_checked: bool,
+    commit_thread: Option<CommitThread>,
+    /// The batches that the second thread has not answered yet, oldest first.
+    sent: VecDeque<SentBatch>,
     skipped: Skipped,
+}
+
+struct SentBatch {
+    count: u64,
+    first_line: Option<u64>,
 }
 
 impl Loader<'_> {
@@ -241,6 +262,7 @@ impl Loader<'_> {
         }
         self.reader =
             input::open_reader(file.read_again(), &self.options.file, &self.options.input)?;
+        self.is_checked = true;
         Ok(())
     }
 
@@ -315,9 +337,62 @@ impl Loader<'_> {
             return Ok(self.commit(batch, writer, out)?.map(|(_, why)| self.reader.error(why)));
         }
         if batch.count() >= BATCH_COUNT || batch.size_bytes() >= BATCH_SIZE {
-            self.commit_or_fail(batch, writer, out)?;
+            self.send_or_commit(batch, writer, out)?;
         }
         Ok(None)
+    }
+
+    /// Gives a full batch to the second thread. The first batch is committed here, because it opens the store.
+    fn send_or_commit(
+        &mut self,
+        batch: &mut PendingBatch,
+        writer: &mut Executor<'_>,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        if let Some(thread) = &self.commit_thread {
+            let first_line = self.unstored_line.take();
+            self.sent.push_back(SentBatch { count: batch.count(), first_line });
+            thread.send(batch.take());
+            return self.await_sent(SENT_COUNT_MAX);
+        }
+
+        self.commit_or_fail(batch, writer, out)?;
+        if self.is_checked
+            && let Some(db) = self.session.local_db()
+        {
+            let thread = CommitThread::start(db);
+            self.commit_thread = Some(thread.map_err(CommandError::trying("start a thread"))?);
+        }
+        Ok(())
+    }
+
+    /// Waits until the second thread has at most this many batches left, and fails if one of them fails.
+    fn await_sent(&mut self, left_max: usize) -> CliResult<()> {
+        while self.sent.len() > left_max
+            && let Some(thread) = &self.commit_thread
+            && let Some(SentBatch { count, first_line }) = self.sent.pop_front()
+        {
+            let failure = match thread.receive().map(|end| self.count_stored(end, count)) {
+                Ok(None) => continue,
+                Ok(Some((line, why))) => {
+                    to_command_error(&self.options.file, InputError::in_line(line, why))
+                }
+                Err(error) => error.into(),
+            };
+            self.sent.clear();
+            self.unstored_line = first_line;
+            return Err(failure);
+        }
+        Ok(())
+    }
+
+    /// Counts the batches that the second thread still writes, even if the load has been interrupted.
+    fn stop_commit_thread(&mut self) -> CliResult<()> {
+        let awaited = self.await_sent(0);
+        if let Some(thread) = self.commit_thread.take() {
+            thread.stop();
+        }
+        awaited
     }
 
     /// Commits the batch. If the store rejects it, returns the line number and the reason.
@@ -327,9 +402,19 @@ impl Loader<'_> {
         writer: &mut Executor<'_>,
         out: &mut Output,
     ) -> CliResult<Option<(u64, String)>> {
+        self.await_sent(0)?;
         let count = batch.count();
-        let kept = match writer.commit(batch.take(), out)? {
-            BatchEnd::Refused(line, why) => return Ok(Some((line, why))),
+        let refusal = self.count_stored(writer.commit(batch.take(), out)?, count);
+        if refusal.is_none() {
+            self.unstored_line = None;
+        }
+        Ok(refusal)
+    }
+
+    /// Adds a batch of `count` records to the totals, or returns the line and the reason of its refusal.
+    fn count_stored(&mut self, end: BatchEnd, count: u64) -> Option<(u64, String)> {
+        let kept = match end {
+            BatchEnd::Refused(line, why) => return Some((line, why)),
             BatchEnd::Written(results) => {
                 results.iter().filter(|it| it.has_kept_key()).count() as u64
             }
@@ -337,9 +422,8 @@ impl Loader<'_> {
         };
         self.loaded += count - kept;
         self.kept += kept;
-        self.unstored_line = None;
         self.progress.set(self.reader.lines.position());
-        Ok(None)
+        None
     }
 
     /// Commits the batch, and fails if the store rejects it.

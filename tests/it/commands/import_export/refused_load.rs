@@ -1,7 +1,8 @@
 //! A refused `load` stores nothing of a regular file, and exactly the earlier records of a pipe.
 
-use crate::commands::{prepared, shell};
+use crate::commands::{prepared, shell, with_mounts};
 use crate::support::process::Command;
+use crate::support::skips::Need;
 use crate::support::{RunResult, TestDir};
 
 /// Several batches and a part of another.
@@ -35,6 +36,22 @@ fn a_pipe_stores_the_lines_before_the_bad_one() {
         ran.stderr_has("2500 records were stored, so resume at line 2501");
         place.run(["--in", "fruit", "scan"]).expect(0).prints(valid_rows());
     }
+}
+
+/// The disk fills up while later batches wait for the thread that commits them.
+#[test]
+fn a_full_disk_leaves_exactly_the_records_that_the_load_reports() {
+    let script = r#"cd "$DIR"; mkdir disk; mount -t tmpfs -o size=2m none disk || exit 77
+        export BEACH_DB=disk/s
+        head -c 3000000 /dev/urandom | base64 -w 100 | awk '{ printf "%05d\t%s\n", NR, $0 }' > rows
+        beach load rows
+        count=$(beach scan --count); head -n $count rows > stored
+        beach scan | cmp - stored && echo $count"#;
+    let Some(ran) = with_mounts(&TestDir::new(), Need::Mount, script) else { return };
+
+    let count: u64 = ran.text().trim().parse().expect(&ran.err);
+    assert!((5000..40_000).contains(&count), "{count}");
+    ran.stderr_has(&format!("{count} records were stored, so resume at line {}", count + 1));
 }
 
 /// A shell may have read the first lines itself.
