@@ -38,7 +38,7 @@ jobs:
         if: runner.os == 'Linux'
         run: |
           sudo apt-get update -q
-          sudo apt-get install -y -q debootstrap debian-archive-keyring libdeflate-tools strace
+          sudo apt-get install -y -q debootstrap debian-archive-keyring libdeflate-tools strace valgrind
       - run: .ci/release
       - name: Try the files in a minimal root
         if: runner.os == 'Linux'
