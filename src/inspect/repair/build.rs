@@ -248,7 +248,8 @@ impl<'b> StoreBuilder<'b> {
     fn replay_wals(&mut self, plan: &BuildPlan) -> Result<SeqNo> {
         let wals = plan.wals.iter().map(|part| part.wal.clone()).collect();
         let mut last = SeqNo::ZERO;
-        let mut versions = Versions::of_wals(wals, Vec::new(), KeyInterval::default())?;
+        let mut versions =
+            Versions::of_wals(wals, Vec::new(), KeyInterval::default(), /* filter */ None)?;
         self.write_run(&mut versions, Level(0), Vec::new(), Vec::new(), &mut |version| {
             let is_in = |part: &&WalPart| part.wal.file.path() == version.place.path;
             let part = plan.wals.iter().find(is_in);

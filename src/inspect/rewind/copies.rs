@@ -151,7 +151,7 @@ fn compare_operations(
     let sets = [tables, own].map(|tables| Versions::of_tables(tables, range.clone()));
     let runs = wals.runs.iter().filter(|run| run.first <= last && first <= run.last);
     let sets = sets.into_iter().collect::<Result<_>>()?;
-    let mut reader = KeyReader::new(sets, runs, &[], range, last, last)?;
+    let mut reader = KeyReader::new(sets, runs, &[], range, /* filter */ None, last, last)?;
 
     let mut agrees = false;
     while reader.next()? {

@@ -202,6 +202,7 @@ impl PastSources {
             self.wals.runs.iter(),
             &self.wals.ingested,
             range.clone(),
+            /* filter */ None,
             SeqNo::MAX,
             SeqNo::MAX,
         )?;

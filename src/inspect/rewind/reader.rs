@@ -1,5 +1,7 @@
 //! Merges several sets of SSTables and the WALs, and returns the versions of one key at a time.
 
+use std::rc::Rc;
+
 use super::marks::KeyMarks;
 use super::wals::LoggedRun;
 use crate::KeyInterval;
@@ -8,7 +10,7 @@ use crate::format::attributes::Attributes;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::Finding;
 use crate::inspect::inventory::StoreTable;
-use crate::inspect::versions::{KeyVersion, Progress, Versions};
+use crate::inspect::versions::{KeyFilter, KeyVersion, Progress, Versions};
 use crate::types::{FileId, SeqNo, ValueKind};
 
 /// A value or a tombstone of a single key.
@@ -58,12 +60,13 @@ impl<'a> KeyReader<'a> {
         runs: impl Iterator<Item = &'a LoggedRun>,
         ingested: &[StoreTable],
         range: KeyInterval,
+        filter: Option<Rc<dyn KeyFilter>>,
         early: SeqNo,
         late: SeqNo,
     ) -> Result<KeyReader<'a>> {
         let runs: Vec<_> = runs.collect();
         let wals = runs.iter().filter_map(|run| run.wal.clone()).collect();
-        let wals = Versions::of_wals(wals, ingested.to_vec(), range)?;
+        let wals = Versions::of_wals(wals, ingested.to_vec(), range, filter)?;
         let sources = tables.into_iter().chain([wals]);
         let sources =
             sources.map(|versions| Source { versions, key: Vec::new(), head: None }).collect();

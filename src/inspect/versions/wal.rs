@@ -4,6 +4,7 @@
 //! their size.
 
 use std::cmp::Reverse;
+use std::rc::Rc;
 
 use super::DeadReason;
 use super::run::VersionSearch;
@@ -35,10 +36,16 @@ const PASSES_MAX: u64 = 12;
 /// The memory overhead of a buffered operation beyond its key and value, in bytes.
 const OP_SIZE: u64 = 160;
 
+/// Selects the keys whose operations are worth sorting.
+pub(crate) trait KeyFilter: std::fmt::Debug {
+    fn accepts(&self, key: &[u8]) -> bool;
+}
+
 #[derive(Debug)]
 pub(super) struct Wals {
     wals: Vec<StoreWal>,
     range: KeyInterval,
+    pub(super) filter: Option<Rc<dyn KeyFilter>>,
     with_values: bool,
     /// Operations up to this sequence number are in SSTables, so recovery skips them.
     in_tables: SeqNo,
@@ -81,7 +88,8 @@ impl Wals {
         in_tables: SeqNo,
         budget: u64,
     ) -> Wals {
-        Wals { wals, range, with_values, in_tables, window: SortWindow::new(budget), offered: 0 }
+        let window = SortWindow::new(budget);
+        Wals { wals, range, filter: None, with_values, in_tables, window, offered: 0 }
     }
 
     /// Adds the WALs in `more` that are not included yet. Must be called before the first read.
@@ -268,7 +276,9 @@ impl Wals {
         for (op, (seqno, content)) in (0..).zip(record.ops()) {
             let value_size = content.value().len() as u64;
             bytes += content.key().len() as u64 + value_size;
-            if !self.range.contains(content.key()) {
+            if !self.range.contains(content.key())
+                || self.filter.as_ref().is_some_and(|filter| !filter.accepts(content.key()))
+            {
                 continue;
             }
 

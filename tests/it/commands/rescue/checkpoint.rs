@@ -90,6 +90,22 @@ fn a_checkpoint_of_the_past_reads_only_the_blocks_of_changed_keys() {
     shell(&place, script).expect(0);
 }
 
+/// Sorting all operations of these retained WALs would take several passes over them.
+#[test]
+#[cfg(target_os = "linux")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_checkpoint_of_the_past_does_not_sort_the_earlier_history() {
+    let script = r#"seq -f '%07.0f	v' 1000000 | beach load; beach flush; beach put 0000007 wrong
+        cat s/*.wal.old | wc -c
+        sh -ec 'beach checkpoint past --to-seq 1000000; sed -n "s/^rchar: //p" /proc/$$/io'
+        test "$(beach --db past get 0000007)" = v"#;
+    let ran = shell(&TestDir::new(), script).expect(0);
+
+    let sizes: Vec<u64> = ran.text().lines().map(|it| it.trim().parse().expect(it)).collect();
+    let [history_size, read_size] = sizes[..] else { panic!("{sizes:?}") };
+    assert!(history_size > 8 << 20 && read_size < 5 * history_size, "{sizes:?}");
+}
+
 /// The directory is as a killed command leaves it: SSTables and the marker, but no CURRENT.
 #[test]
 fn an_unfinished_copy_is_neither_corrupt_nor_repaired() {
