@@ -29,7 +29,7 @@ class Table(NamedTuple):
 
 
 TABLES = {
-    "shell": Table("benches/shell.py 500000 5", peer="sqlite3"),
+    "shell": Table("benches/shell.py 500000 9", peer="sqlite3"),
     "dumps": Table("benches/dumps.py 9", peer="ldb"),
     "lives": Table("benches/lives.py 1", peer="sqlite3"),
     "slow-writers": Table("cargo bench -q --no-default-features --bench slow_writers", page=ROOT / "benches/README.md"),
