@@ -229,13 +229,8 @@ impl Columns {
         if expires_ms == INCOMPLETE.as_bytes() {
             return Ok(DumpItem::Incomplete);
         }
-        let tag = match parse_cell("tag", cell("tag")) {
-            // Other programs have columns of this name too, with words in them.
-            Err(_) if self.ignores_others && own_columns(&self.header.names).count() == 1 => None,
-            tag => tag?,
-        };
-        let attributes =
-            Attributes { expires_ms: parse_cell("expires_ms", expires_ms)?, tag: tag.unwrap_or(0) };
+        let tag = self.parse_tag(cell("tag"))?;
+        let attributes = Attributes { expires_ms: parse_cell("expires_ms", expires_ms)?, tag };
         let key = match (cell("key"), cell("key_b64")) {
             (plain, base64) if plain.is_empty() && base64 == EMPTY_KEY.as_bytes() => plain,
             (plain, base64) if plain.is_empty() && base64.is_empty() && !is_verified => {
@@ -246,6 +241,21 @@ impl Columns {
         let value = decode_cell_pair("value", cell("value"), &cell("value_b64"))?;
         let keyspace = parse_cell("keyspace", cell("keyspace"))?;
         Ok(Record { keyspace, key, value, attributes }.into())
+    }
+
+    /// Other programs have a column `tag` too. If no further column proves that the file is an export, a cell
+    /// that could be a record's tag is refused, and any other cell is ignored.
+    fn parse_tag(&self, cell: Vec<u8>) -> Result<u8, String> {
+        let tag = parse_cell("tag", cell).map(Option::unwrap_or_default);
+        if !self.ignores_others || own_columns(&self.header.names).count() > 1 {
+            return tag;
+        }
+        match tag {
+            Ok(0) | Err(_) => Ok(0),
+            Ok(tag) => Err(format!(
+                "{tag} in the column \"tag\" may be the tag of an exported record; to store it, delete the added columns and leave out --key and --value; to ignore it, rename the column"
+            )),
+        }
     }
 }
 

@@ -64,10 +64,11 @@ fn save(table: &Table, random: &mut SplitMix64) -> String {
 }
 
 /// Loads a file, and follows the advice of each refusal. Returns the records and the refusals.
-fn load_as_advised(text: &str) -> (Vec<Record>, Vec<String>) {
+fn load_as_advised(table: &mut Table, random: &mut SplitMix64) -> (Vec<Record>, Vec<String>) {
     let mut options = SheetArgs::default();
     let mut refusals = Vec::new();
     loop {
+        let text = save(table, random);
         let reader = open_with(text.as_bytes(), options.clone());
         let why = match reader.and_then(|it| it.map(|input| Ok(input?.record)).collect()) {
             Ok(records) => return (records, refusals),
@@ -76,6 +77,12 @@ fn load_as_advised(text: &str) -> (Vec<Record>, Vec<String>) {
         if why.contains("--key key --value value") && options.key.is_empty() {
             options.key = vec!["key".to_owned()];
             options.value = Some("value".to_owned());
+        } else if why.contains("delete the added columns and leave out --key") {
+            let added = table[0].iter().position(|name| name.to_lowercase().trim() == "notes");
+            for row in table.iter_mut() {
+                row.remove(added.expect("only an added column needs --key"));
+            }
+            options = SheetArgs { escapes: options.escapes, ..SheetArgs::default() };
         } else {
             assert!(why.contains("--escapes=yes") && options.escapes.is_none(), "{why}\n{text}");
             options.escapes = Some(true);
@@ -101,11 +108,11 @@ proptest! {
             records.pop();
         }
 
-        let text = save(&table, random);
-        let (found, refusals) = load_as_advised(&text);
-        prop_assert_eq!(found, records, "{}", text);
+        let header = table[0].clone();
+        let (found, refusals) = load_as_advised(&mut table, random);
+        prop_assert_eq!(found, records, "{:?}", table);
 
-        let has = |wanted: &str| table[0].iter().any(|name| name.trim().eq_ignore_ascii_case(wanted));
+        let has = |wanted: &str| header.iter().any(|name| name.trim().eq_ignore_ascii_case(wanted));
         let names = |part: &str| refusals.iter().any(|why| why.to_lowercase().contains(part));
         prop_assert_eq!(names("unknown column \"notes\""), has("notes"));
         prop_assert!(!has("formulas_are_escaped") || !names("apostrophe"));
@@ -121,6 +128,7 @@ fn another_programs_columns_keep_their_meaning() {
     };
     for (input, options, value) in [
         ("key,value,tag\na,1,red\n", selected("key", Some("value")), "1"),
+        ("key,value,tag\na,1,2024\n", selected("key", Some("value")), "1"),
         ("id,tag,keyspace\na,red,b\n", selected("id", None), r#"{"tag":"red","keyspace":"b"}"#),
         ("id,text\na,'=1\n", selected("id", Some("text")), "'=1"),
         ("key, value, tag\na, 1,\n", SheetArgs::default(), "1"),
@@ -134,4 +142,8 @@ fn another_programs_columns_keep_their_meaning() {
     let export = b"key,value,formulas_are_escaped\na,'=1,\n";
     let refusal = open_with(export, selected("key", None)).err().unwrap().to_string();
     assert!(refusal.contains("this is an export"), "{refusal}");
+
+    let mut either = open_with(b"key,value,tag\na,1,7\n", selected("key", Some("value"))).unwrap();
+    let refusal = either.next().unwrap().unwrap_err().to_string();
+    assert!(refusal.contains("may be the tag of an exported record"), "{refusal}");
 }
