@@ -84,7 +84,7 @@ impl RepeatFinder {
     }
 
     /// Returns `None` if no row was lost.
-    pub(crate) fn finish(mut self) -> Result<Option<Repeats>> {
+    pub(crate) fn finish(&mut self) -> Result<Option<Repeats>> {
         self.rows.sort_unstable();
         let mut found: Option<Repeats> = None;
         let mut previous = None;
@@ -107,7 +107,7 @@ impl RepeatFinder {
     }
 
     /// Visits the rows of all runs and the remaining rows, in ascending order.
-    fn merge(self, mut visit: impl FnMut(RowHash)) -> Result<()> {
+    fn merge(&self, mut visit: impl FnMut(RowHash)) -> Result<()> {
         let mut runs = Vec::new();
         let mut heads = BinaryHeap::new();
         for index in 0..self.run_count {
@@ -116,7 +116,7 @@ impl RepeatFinder {
             runs.push(run);
         }
 
-        let mut remaining = self.rows.into_iter().peekable();
+        let mut remaining = self.rows.iter().copied().peekable();
         while let Some(Reverse((row, index))) = heads.pop() {
             while let Some(smaller) = remaining.next_if(|it| *it < row) {
                 visit(smaller);

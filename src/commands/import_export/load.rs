@@ -70,6 +70,7 @@ pub(crate) fn load(
         skipped: Skipped::default(),
     };
 
+    let mut repeats = Ok(None);
     let (ended, closed) = if options.sorted {
         let ingest = |db: &Db, _: &mut Output| Ok(loader.ingest(db));
         let ended = session.write_locally(Opening::new(IfMissing::Create), out, ingest)?;
@@ -85,6 +86,8 @@ pub(crate) fn load(
         let ended = checked.and_then(|()| loader.write_batches(&mut writer, out));
         let ended = loader.stop_commit_thread().and(ended);
         if ended.is_ok() {
+            // The search for repeated keys runs beside the flush that the close would wait for.
+            repeats = loader.repeats.finish();
             writer.settle_at_close();
         }
         let closed = session.close(writer.ending(ended.is_err(), options.no_sync));
@@ -92,7 +95,7 @@ pub(crate) fn load(
     };
 
     let resume = loader.unstored_line.map(|line| loader.reader.resume_advice(line));
-    let Loader { loaded: records, kept, skipped, repeats, progress, signals, .. } = loader;
+    let Loader { loaded: records, kept, skipped, progress, signals, .. } = loader;
     drop(progress);
     let ended = signals.check().and(ended);
     let mut status = ended.map_err(|failure| with_stored_count(failure, records, resume, out))?;
@@ -102,12 +105,14 @@ pub(crate) fn load(
     let kept_text = kept.map(|it| format!(", kept {}", plural(it, "existing key")));
     let loaded = plural(records, "record") + &kept_text.unwrap_or_default();
     out.hint(format_args!("loaded {loaded}, skipped {skipped}"));
-    let repeats = repeats.finish()?;
-    if let Some(repeats) = &repeats {
-        warn_of_repeats(repeats, options.if_absent, out);
+    let mut replaced = None;
+    if let Some(repeats) = repeats? {
+        warn_of_repeats(&repeats, options.if_absent, out);
         status = status.combine(Status::Losses);
+        if !options.if_absent {
+            replaced = Some(repeats.count);
+        }
     }
-    let replaced = repeats.filter(|_| !options.if_absent).map(|it| it.count);
     out.end(status, fields!(records, kept, skipped: skipped.lines + skipped.objects, replaced))
 }
 
