@@ -183,7 +183,7 @@ impl World {
             FaultVfs::over_sim(disk.clone()).nearly_full_while(has_fault(Impairment::FullDisk));
         let options = store.options().vfs(Arc::new(vfs)).clock(Clock::Written);
         let db = Arc::new(options.open(Path::new(DIR)).map_err(io_error)?);
-        db.keep_free(256 << 20);
+        db.keep_free(crate::server::free_space_threshold(u64::MAX));
         let log = RaftLog::open(&Path::new(DIR).join(CLUSTER_LOG), log_store.options());
         let mut log = log.map_err(io_error)?;
         let world = Arc::clone(self);

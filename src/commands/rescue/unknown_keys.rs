@@ -34,7 +34,7 @@ impl RewindListing {
                 let what = match relation {
                     CopyRelation::Refuted => "is ignored: it has writes that this store never had",
                     _ => {
-                        "is used only for --guess: it cannot be proven to be a past state of this store"
+                        "cannot be proven to be a past state of this store, so only `rewind --guess` uses it"
                     }
                 };
                 out.warn(format_args!("{} {what}", path.display()));

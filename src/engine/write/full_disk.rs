@@ -70,7 +70,7 @@ pub(super) const SAMPLE_BLOCKS: u64 = 32;
 /// Opening, closing and deleting each wait at most this long for the workers on a full disk.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// What a handle has found out about the space on its disk.
+/// The state of the store's disk, as far as failed allocations have shown it.
 #[derive(Clone, Copy)]
 enum DiskState {
     /// The store has its reserve, if it needs one.
