@@ -18,7 +18,7 @@ jobs:
       image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev --volume /mnt:/tmp
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run
@@ -28,7 +28,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - run: cargo test
       - run: .ci/slow-tests
@@ -41,7 +41,7 @@ jobs:
       run:
         shell: bash
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - run: cargo test --lib --test engine --test it
       - run: .ci/slow-tests

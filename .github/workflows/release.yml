@@ -28,7 +28,7 @@ jobs:
           - { name: macos-x86_64, runner: macos-15-intel }
           - { name: windows-x86_64, runner: windows-2025 }
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - name: Check that the tag names the version of the crate
         if: github.ref_type == 'tag'

@@ -20,7 +20,7 @@ jobs:
       image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev --volume /mnt:/tmp
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
       - run: .ci/run --all
 
@@ -30,7 +30,7 @@ jobs:
     timeout-minutes: 20
     container: rust:1.100-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
       - run: micromamba create -y -q -p /opt/deny -c conda-forge cargo-deny
       - run: /opt/deny/bin/cargo-deny --locked check --config .ci/deny.toml advisories
@@ -42,7 +42,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - id: list
         shell: bash
         run: tests/evidence.py list | jq -Rnr '"names=\([inputs | split(" ")[0]])"' >> "$GITHUB_OUTPUT"
@@ -66,7 +66,7 @@ jobs:
       # A test that lacks a program must fail, and not pass as skipped.
       BEACH_ALLOWED_SKIPS: ordinary-user,other-redis-versions
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
       - run: apt-get update -q && apt-get install -y -q --no-install-recommends iproute2 redis-server strace
       - if: matrix.name == 'examples'

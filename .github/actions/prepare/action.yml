@@ -4,7 +4,7 @@ description: Adds what the scripts in .ci and tests expect to the Rust image.
 runs:
   using: composite
   steps:
-    - uses: actions/setup-node@v5
+    - uses: actions/setup-node@v7
       with:
         node-version: 26
     - uses: mamba-org/setup-micromamba@v3
