@@ -3,7 +3,7 @@
 
 usage: benches/tables.py [NAME...]     (all tables by default)
 
-Each table gets a caption with its command and the commit. The header of each
+Each table gets a caption with its command, the commit and the processor. The header of each
 benchmark's script names the programs that it needs. Nothing else should run on the machine meanwhile.
 """
 
@@ -61,7 +61,8 @@ def current_commit() -> str:
 
 
 def caption(table: Table, commit: str) -> str:
-    text = f"`{table.command}` measured commit {commit}."
+    processor = first_match(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    text = f"`{table.command}` measured commit {commit} on {os.cpu_count()} cores ({processor})."
     if table.peer:
         version = first_match(r"(\d+\.\d+\.\d+)", output_of(table.peer, "--version"))
         text += f" The peer was `{table.peer}` {version}."

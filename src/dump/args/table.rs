@@ -10,7 +10,7 @@ use crate::inspect::table::PartName;
 /// Show an SSTable's footer, properties, Bloom filter, index, blocks and entries
 ///
 /// On a terminal, a file is shown as a summary with its first entries, and a store directory as
-/// one row for each live SSTable. In a pipe, every block is listed, and for a file every entry too.
+/// one row for each live SSTable. In a pipe, every block and every entry is listed.
 /// With --key or another selection, the selected entries are listed, and only the blocks that may
 /// hold them are checked.
 ///

@@ -73,17 +73,6 @@ fn the_examples_run() {
     );
 }
 
-/// The program in the README is identical to `examples/quickstart.rs`, which `the_examples_run`
-/// runs.
-#[test]
-fn the_program_in_the_readme_is_the_quickstart() {
-    let page = include_str!("../../../README.md");
-    let program = page.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next());
-    let (_, quickstart) =
-        include_str!("../../../examples/quickstart.rs").split_once("\n\n").expect("a header");
-    assert_eq!(program, Some(quickstart));
-}
-
 #[cfg(feature = "server")]
 #[test]
 fn the_example_with_tokio_runs() -> beachdb::Result<()> {

@@ -123,6 +123,11 @@ fn every_page_is_reachable() {
 }
 
 #[test]
+fn every_numbered_list_counts_up() {
+    assert_none(&docs::misnumbered_items(&Tree::repository()));
+}
+
+#[test]
 fn every_documented_guarantee_has_a_test() {
     assert_none(&docs::untested_guarantees(&Tree::repository()));
 }

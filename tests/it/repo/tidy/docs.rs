@@ -54,6 +54,27 @@ pub(super) fn unreachable_pages(tree: &Tree) -> Vec<String> {
     all.map(|(page, _)| format!("{page}: no link leads here")).collect()
 }
 
+/// Finds items of numbered lists that neither begin a list nor follow the previous number. A rendered page
+/// would renumber them, and no longer agree with the comments that cite those numbers.
+pub(super) fn misnumbered_items(tree: &Tree) -> Vec<String> {
+    let mut found = Vec::new();
+    for (page, text) in pages(tree) {
+        let mut previous = 0;
+        let mut is_code = false;
+        for (index, line) in text.lines().enumerate() {
+            is_code ^= line.starts_with("```");
+            let number = line.split_once(". ").and_then(|(start, _)| start.parse::<u32>().ok());
+            if !is_code && let Some(number) = number {
+                if number != 1 && number != previous + 1 {
+                    found.push(format!("{page}:{}: item {number} follows {previous}", index + 1));
+                }
+                previous = number;
+            }
+        }
+    }
+    found
+}
+
 /// Finds guarantees without a row in [`PROOFS`], rows without a guarantee, and rows that name a
 /// missing test. Also reports if too many guarantees have no test.
 pub(super) fn untested_guarantees(tree: &Tree) -> Vec<String> {
@@ -178,6 +199,12 @@ mod tests {
             ("docs/c.md", "[a](a.md)"),
         ]);
         assert_eq!(unreachable_pages(&tree), ["docs/c.md: no link leads here"]);
+    }
+
+    #[test]
+    fn a_repeated_item_of_a_list_is_found() {
+        let tree = Tree::of(&[("a.md", "1. a\n2. b\n2. b\n3. c\n\n1. d\n```\n7. e\n```\n2. f")]);
+        assert_eq!(misnumbered_items(&tree), ["a.md:3: item 2 follows 2"]);
     }
 
     /// The guarantees and their rows have one error of each kind.
